@@ -1,4 +1,4 @@
-"""The wheel and a `git+file://` install both run the quickstart outside the checkout.
+"""The wheel and a `git+file://` install give the same files, which work outside the checkout.
 
 Each is installed offline into an empty environment, which borrows the installed dependencies.
 """
@@ -10,6 +10,8 @@ import sys
 from pathlib import Path
 
 import pytest
+
+from tests.kernel_cache import copy_kernel_cache
 
 pytestmark = pytest.mark.slow
 
@@ -55,23 +57,45 @@ def repository(tmp_path_factory):
     return folder
 
 
-@pytest.mark.parametrize('source', ['wheel', 'git'])
-def test_an_install_runs_the_quickstart(
-    source, repository, empty_python, dependency_folders, tmp_path
-):
-    python = empty_python()
-    [site] = python.parents[1].glob('lib/python*/site-packages')
-    (site / 'dependencies.pth').write_text('\n'.join(dependency_folders))
-    requirement = f'git+{repository.as_uri()}'
-    if source == 'wheel':
-        call(sys.executable, '-m', 'pip', 'wheel', *OFFLINE, repository, cwd=tmp_path)
-        [requirement] = tmp_path.glob('*.whl')
-    options = (*OFFLINE, '--ignore-installed', '--no-compile')
-    call(python, '-m', 'pip', 'install', *options, requirement, cwd=tmp_path)
+@pytest.fixture
+def install(empty_python, dependency_folders, tmp_path):
+    """Return a function that installs into a new environment, and returns its interpreter."""
 
+    def install(requirement):
+        python = empty_python()
+        (site_of(python) / 'dependencies.pth').write_text('\n'.join(dependency_folders))
+        options = (*OFFLINE, '--ignore-installed', '--no-compile')
+        call(python, '-m', 'pip', 'install', *options, requirement, cwd=tmp_path)
+        return python
+
+    return install
+
+
+def site_of(python):
+    [site] = python.parents[1].glob('lib/python*/site-packages')
+    return site
+
+
+def installed_files(python):
+    site = site_of(python)
+    files = (file.relative_to(site) for file in site.rglob('*') if file.is_file())
+    return {
+        file: (site / file).read_bytes()
+        for file in files
+        if not file.parts[0].endswith('.dist-info')
+    }
+
+
+def test_wheel_and_git_installs_are_equal_and_run_the_quickstart(repository, install, tmp_path):
+    call(sys.executable, '-m', 'pip', 'wheel', *OFFLINE, repository, cwd=tmp_path)
+    [wheel] = tmp_path.glob('*.whl')
+    python, git_python = install(wheel), install(f'git+{repository.as_uri()}')
+    assert installed_files(git_python) == installed_files(python)
+
+    copy_kernel_cache(site_of(python))
     (tmp_path / 'simulator.py').write_text('open("executed", "w").close()')
-    command = [python.with_name('bosphorus')] if source == 'wheel' else [python, '-m', 'bosphorus']
-    report = call(*command, 'run', 'quickstart', cwd=tmp_path).strip()
+    assert 'quickstart' in call(git_python, '-m', 'bosphorus', 'scenarios', cwd=tmp_path)
+    report = call(python.with_name('bosphorus'), 'run', 'quickstart', cwd=tmp_path).strip()
     assert (tmp_path / report).read_text().startswith('<!')
     assert not (tmp_path / 'executed').exists()
     (tmp_path / 'simulator.py').unlink()

@@ -22,6 +22,9 @@ from simulator.scenario import load
 from simulator.sweep import sweep
 from simulator.sweep.plan import plan
 from simulator.sweep.remote import distribute
+from simulator.sweep.remote.code_archive import CodeArchive
+from simulator.sweep.remote.remote_task import _unpack_code
+from tests.kernel_cache import copy_kernel_cache
 
 pytestmark = pytest.mark.slow
 
@@ -71,6 +74,14 @@ BOSPHORUS = {'aggregation': {'middle': middle, 'raises': raises, 'dies': dies}}
 """
 
 
+def unpack_with_compiled_kernel(home):
+    """Prepare the workers' code folder for `PLUGIN`. They unpack any other code themselves."""
+    (home / 'rules.py').write_text(PLUGIN)
+    with pytest.MonkeyPatch.context() as patch:
+        patch.setattr('tempfile.tempdir', str(home))
+        copy_kernel_cache(_unpack_code(*CodeArchive.of([home / 'rules.py'])))
+
+
 @pytest.fixture(scope='module')
 def address(tmp_path_factory, empty_python, dependency_folders):
     home = tmp_path_factory.mktemp('cluster')
@@ -78,6 +89,7 @@ def address(tmp_path_factory, empty_python, dependency_folders):
     metadata.parent.mkdir(parents=True)
     metadata.write_text('Metadata-Version: 2.1\nName: simpy\nVersion: 99.0\n')
     (home / 'cluster.py').write_text(CLUSTER)
+    unpack_with_compiled_kernel(home)
     cwd = home / 'cwd'
     cwd.mkdir()
     (cwd / 'simulator.py').write_text('raise SystemExit("a file in the working directory")')
