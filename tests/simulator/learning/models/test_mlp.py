@@ -1,4 +1,4 @@
-"""RunInfo of the textbooks about linear models and perceptrons."""
+"""Textbook facts about linear models and MLPs."""
 
 import numpy as np
 import pytest
@@ -18,7 +18,7 @@ def descend(model, parameters, steps, rate, targets=CLASSES):
     return parameters
 
 
-def test_parameters_and_flops_as_counted_by_hand():
+def test_parameter_and_flop_counts_match_closed_forms():
     model = mlp(Task((8, 8), 10), hidden=[64, 32])
     assert model.dimension == (64 * 64 + 64) + (64 * 32 + 32) + (32 * 10 + 10)
     assert model.forward_flops == 2 * 64 * 64 + 64 + 2 * 64 * 32 + 32 + 2 * 32 * 10
@@ -36,7 +36,7 @@ def test_the_flat_vector_holds_weights_then_biases():
 @pytest.mark.parametrize(
     'targets', [CLASSES, CLASSES[:, None].astype(float)], ids=['labels', 'values']
 )
-def test_a_linear_model_with_squared_error_says_one_half_to_xor(targets):
+def test_linear_model_with_squared_error_predicts_one_half_on_xor(targets):
     units = 2 if targets.ndim == 1 else 1
     model = linear(Task((2,), units, labels=targets.ndim == 1), loss='squared_error')
     parameters = descend(model, model.init(np.random.default_rng(0)), 2000, 0.5, targets)
@@ -53,7 +53,7 @@ def test_an_mlp_learns_xor(activation):
 
 
 @pytest.mark.parametrize('activation', ['tanh', 'logistic'])
-def test_weights_all_zero_never_break_symmetry(activation):
+def test_zero_initialization_never_breaks_symmetry(activation):
     model = mlp(Task((2,), 2), hidden=[8], activation=activation, init='zeros')
     parameters = descend(model, model.init(np.random.default_rng(1)), 500, 0.5)
     hidden = parameters[model.layers[1].arrays['weights'].place].reshape(2, 8)
@@ -61,7 +61,7 @@ def test_weights_all_zero_never_break_symmetry(activation):
     assert model.evaluate(parameters, XOR, CLASSES).accuracy <= 0.5
 
 
-def test_tanh_is_the_logistic_curve_stretched():
+def test_tanh_network_equals_a_rescaled_logistic_network():
     x = np.random.default_rng(2).standard_normal((1, 50, 3))
     tanh, logistic = (
         mlp(Task((3,), 1, labels=False), hidden=[1], activation=a) for a in ('tanh', 'logistic')

@@ -1,4 +1,4 @@
-"""Layers that take sequences apart, embed tokens, and count what steps are worth."""
+"""Layers and losses over time steps, and token embeddings."""
 
 import numpy as np
 import pytest
@@ -21,10 +21,10 @@ RNG = np.random.default_rng(0)
         (repeat(5, 3), (3,)),
         (positional_encoding(5, 3), (5, 3)),
     ],
-    ids=lambda each: getattr(each, 'name', ''),
+    ids=lambda value: getattr(value, 'name', ''),
 )
 @pytest.mark.parametrize('padded', [False, True])
-def test_the_way_back_is_the_transpose_of_the_way_there(layer, shape, padded):
+def test_backward_pass_is_the_transpose_of_the_forward_pass(layer, shape, padded):
     present = np.arange(5) < np.array([[3, 5]])[..., None] if padded else None
     context = Context(True, present=present)
     zero, x = np.zeros((1, 2, *shape)), RNG.standard_normal((1, 2, *shape))
@@ -34,20 +34,20 @@ def test_the_way_back_is_the_transpose_of_the_way_there(layer, shape, padded):
     assert np.vdot(outputs - base, y) == pytest.approx(np.vdot(x, vjp(y, (), True)))
 
 
-def test_the_average_leaves_out_what_is_not_there():
+def test_average_ignores_padding():
     x = RNG.standard_normal((1, 1, 5, 3))
     present = np.array([[[True, True, True, False, False]]])
     found = average(5, 3).forward((), x, Context(True, present=present))[0]
     assert found[0, 0] == pytest.approx(x[0, 0, :3].mean(axis=0))
 
 
-def test_positions_begin_anew_after_a_source():
+def test_positional_encoding_restarts_after_the_source_sequence():
     layer, zeros = positional_encoding(5, 4, start=2), np.zeros((1, 1, 5, 4))
     found = layer.forward((), zeros, Context(True))[0][0, 0]
     assert (found == sinusoid_table(3, 4)[[0, 1, 0, 1, 2]]).all()
 
 
-def test_waves_turn_by_the_same_angle_from_step_to_step():
+def test_sinusoids_rotate_by_a_constant_angle_per_step():
     table = sinusoid_table(20, 6)
     for pair in range(3):
         sine, cosine = table[:, 2 * pair], table[:, 2 * pair + 1]
@@ -56,7 +56,7 @@ def test_waves_turn_by_the_same_angle_from_step_to_step():
         assert sine[1:] == pytest.approx(turned)
 
 
-def test_a_token_gathers_what_all_its_uses_say():
+def test_embedding_gradient_sums_over_all_occurrences_of_a_token():
     layer = embedding(4, 3, 2)
     vectors, tokens = RNG.standard_normal((2, 4, 2)), np.array([[[1, 1, -1]], [[3, 0, 1]]])
     outputs, vjp = layer.forward([vectors], tokens, Context(True))
@@ -70,7 +70,7 @@ def test_a_token_gathers_what_all_its_uses_say():
     assert (gradient[1, 3] == upstream[1, 0, 0]).all()
 
 
-def test_steps_without_a_target_count_for_nothing():
+def test_loss_and_accuracy_ignore_steps_without_a_target():
     outputs = RNG.standard_normal((2, 3, 4, 5))
     targets = RNG.integers(0, 5, (2, 3, 4))
     targets[0, 1:] = -1
@@ -86,14 +86,14 @@ def test_steps_without_a_target_count_for_nothing():
     assert right[0] == (outputs[0, 0].argmax(axis=-1) == targets[0, 0]).sum()
 
 
-def test_values_may_be_asked_for_at_each_step():
+def test_squared_error_averages_over_time_steps():
     outputs, targets = RNG.standard_normal((1, 2, 3, 1)), RNG.standard_normal((1, 2, 3, 1))
     means, slopes = loss_gradient(SQUARED_ERROR, outputs, targets)
     assert means[0] == pytest.approx(((outputs - targets) ** 2).mean() / 2)
     assert slopes == pytest.approx((outputs - targets) / 6)
 
 
-def test_a_teacher_who_is_sure_is_worth_a_label():
+def test_one_hot_targets_give_the_loss_and_gradient_of_labels():
     outputs, labels = RNG.standard_normal((2, 3, 4)), RNG.integers(0, 4, (2, 3))
     sure = np.eye(4)[labels]
     for mine, theirs in zip(
