@@ -19,13 +19,9 @@ from simulator.learning.arrays import CACHE, DIVERGENCE, Floats, Values, chunks,
 from simulator.learning.batches import Indices
 from simulator.learning.data import Samples
 from simulator.learning.models import Model
-from simulator.learning.models.in_place import InPlaceMlp, is_plain_relu
-from simulator.learning.models.losses import are_labels
-from simulator.learning.models.network import Network, classifier_blocks, compiled_mlp
+from simulator.learning.models.network import check_noise, compiled_mlp
 from simulator.learning.optimizers import Optimizer, State
-from simulator.learning.optimizers.adaptive import MomentsState, next_corrections
-from simulator.learning.optimizers.descent import MomentumState, SgdUpdate
-from simulator.learning.optimizers.optimizer import UpdateRule, learning_rate, needs_module, rule_of
+from simulator.learning.optimizers.optimizer import FusedStep, needs_module, rule_of
 
 if TYPE_CHECKING:
     from simulator.learning.kernels.mlp import CompiledMlp
@@ -41,10 +37,20 @@ THREAD_FLOPS = 1e6
 LoadBatches: TypeAlias = Callable[[Indices], tuple[NDArray[Any], NDArray[Any]]]
 """Returns the inputs and targets of the samples with the given indices."""
 
-_NO_STATISTICS = freeze_array(np.empty(0, np.float32))
+_Fuse: TypeAlias = Callable[[State, float], tuple[FusedStep | None, State]]
 
 GRADIENT = Optimizer(lambda _: (), lambda gradient, state, _, __=1.0: (gradient, state))
 """A pseudo-optimizer whose step returns the gradient in place of the parameters."""
+
+
+class RequestKind(NamedTuple):
+    """The batching key. Requests of one kind can be computed together."""
+
+    optimizer: Optimizer
+    steps: int
+    batch_size: int
+    has_noise: bool
+    has_factors: bool
 
 
 @dataclass(eq=False, slots=True)
@@ -78,9 +84,11 @@ class GradientRequest:
     statistics: Floats | None = field(default=None, kw_only=True)
 
     @property
-    def kind(self) -> tuple[Any, ...]:
-        """The batching key. Requests with equal keys can be computed together."""
-        return self.batches.shape, id(self.optimizer), self.noise is None, self.factors is None
+    def kind(self) -> RequestKind:
+        """The batching key."""
+        steps, batch_size = self.batches.shape
+        has_noise, has_factors = self.noise is not None, self.factors is not None
+        return RequestKind(self.optimizer, steps, batch_size, has_noise, has_factors)
 
 
 class Result(NamedTuple):
@@ -216,8 +224,18 @@ def _compute_on_device(
 def _compute_chunk(
     model: Model, samples: Samples, requests: Sequence[GradientRequest]
 ) -> list[ResultTuple]:
-    if isinstance(model, Network) and (results := _compute_mlp(model, samples, requests)):
-        return results
+    first = requests[0]
+    mlp = compiled_mlp(model, first.parameters.dtype, samples.targets[first.batches[:1]])
+    if mlp and (fuse := _fused_update(first.optimizer)):
+        check_noise(model, first.noise)
+        return [_compute_in_kernel(mlp, fuse, samples, request) for request in requests]
+    return _compute_stacked(model, samples, requests)
+
+
+def _compute_stacked(
+    model: Model, samples: Samples, requests: Sequence[GradientRequest]
+) -> list[ResultTuple]:
+    """Alternate between the model's gradients and the optimizer's update, for all workers."""
     parameters = _stack_vectors([request.parameters for request in requests])
     state = _stacked_states([request.state for request in requests])
     losses, added = [], np.zeros((len(requests), model.statistics.size), parameters.dtype)
@@ -236,97 +254,36 @@ def _compute_chunk(
     return [*zip(_frozen_rows(parameters), means, states, _frozen_rows(added), repeat(remains))]
 
 
-def _compute_mlp(
-    model: Network, samples: Samples, requests: Sequence[GradientRequest]
-) -> list[ResultTuple] | None:
-    """Compute an MLP's requests without calling its layers, or return None if they are needed."""
-    first = requests[0]
-    if 'losses_and_gradients' in vars(model):  # a plug-in has replaced the method
-        return None
-    if model.noise != (0 if first.noise is None else first.noise.shape[-1]):
-        return None  # the model reports the error
-    mlp = compiled_mlp(model, first.parameters.dtype, samples.targets[first.batches[:1]])
-    if mlp is None:
-        return _steps_in_place(model, samples, requests)
-    if first.optimizer is GRADIENT and len(first.batches) == 1:
-        return [_kernel_gradient(mlp, samples, request) for request in requests]
-    if (rule := rule_of(first.optimizer.update)) and rule.formula in ('sgd', 'adam'):
-        return [_fused_steps(mlp, samples, request) for request in requests]
-    return None
+def _fused_update(optimizer: Optimizer) -> _Fuse | None:
+    """Return the form of an optimizer that a kernel can apply, or None if it has none."""
+    if optimizer is GRADIENT:
+        return lambda state, _: (None, state)
+    rule = rule_of(optimizer.update)
+    return rule.fuse if rule else None
 
 
-def _kernel_gradient(mlp: CompiledMlp, samples: Samples, request: GradientRequest) -> ResultTuple:
-    """Write one worker's gradient to an array of its own, so that it needs no copy."""
-    gradient = np.empty(len(request.parameters), np.float32)
-    inputs, targets = _load_batches(samples, request.batches[0])
-    noise = None if request.noise is None else request.noise[0]
-    loss = np.float32(mlp.gradient(request.parameters, inputs, targets, noise, gradient))
-    added = freeze_array((1 - MEMORY) * mlp.statistics) if mlp.statistics.size else _NO_STATISTICS
-    return freeze_array(gradient), float(loss), request.state, added, MEMORY
+def _compute_in_kernel(
+    mlp: CompiledMlp, fuse: _Fuse, samples: Samples, request: GradientRequest
+) -> ResultTuple:
+    """Give the result of `_compute_stacked` for one worker, whose arrays stay in the cache."""
+    from simulator.learning.kernels.jit import allocate_aligned, copy_aligned
 
-
-def _fused_steps(mlp: CompiledMlp, samples: Samples, request: GradientRequest) -> ResultTuple:
-    """Run all SGD or Adam steps of one worker in place, so that its arrays stay in the cache."""
-    from simulator.learning.kernels.jit import allocate_aligned
-
-    rule = cast('UpdateRule', rule_of(request.optimizer.update))
-    options, is_adam = dict(rule.options), rule.formula == 'adam'
-    lr, betas, eps = options.pop('lr'), options.pop('betas', ()), options.pop('eps', 0.0)
-    state, steps = request.state, len(request.batches)
-    parameters, out = request.parameters, allocate_aligned(len(request.parameters))
-    moments = ['velocity', 'squares'] if is_adam else ['velocity'] * bool(options.get('momentum'))
-    for name, values in zip(moments, state, strict=False):
-        options[name] = allocate_aligned(len(out))
-        options[name][...] = values
-    corrections = list(state[2:])
+    steps = len(request.batches)
     factors = [1.0] * steps if request.factors is None else request.factors.tolist()
-    losses, added = np.empty(steps, np.float32), np.zeros(mlp.statistics.size, np.float32)
-    for step, batch in enumerate(request.batches):
+    parameters, out = request.parameters, allocate_aligned(len(request.parameters))
+    state: State = tuple(map(copy_aligned, request.state)) or request.state
+    total, added = np.float32(0), np.zeros(mlp.statistics.size, np.float32)
+    for index, batch in enumerate(request.batches):
         inputs, targets = _load_batches(samples, batch)
-        noise = None if request.noise is None else request.noise[step]
-        if is_adam:
-            corrections = next_corrections(corrections, betas)
-            options['adam'] = (*map(float, betas), *map(np.ndarray.item, corrections), float(eps))
-        losses[step] = mlp.step(
-            parameters, inputs, targets, noise, out, lr=lr * factors[step], **options
-        )
+        noise = None if request.noise is None else request.noise[index]
+        step, state = fuse(state, factors[index])
+        total += mlp.run(parameters, inputs, targets, noise, out, step)
         parameters = out
         if added.size:
             added += (1 - MEMORY) * (mlp.statistics - added)
-    if moments:
-        parts = map(freeze_array, [*(options[name] for name in moments), *corrections])
-        state = MomentsState(*parts) if is_adam else MomentumState(*parts)
-    # Sum Adam's losses sequentially and SGD's pairwise, to match stored runs.
-    loss = (np.add.accumulate(losses)[-1] if is_adam else np.add.reduce(losses)) / steps
-    return freeze_array(out), float(loss), state, freeze_array(added), MEMORY**steps
-
-
-def _steps_in_place(
-    model: Network, samples: Samples, requests: Sequence[GradientRequest]
-) -> list[ResultTuple] | None:
-    """Run the workers' steps with `InPlaceMlp`, or return None if it does not apply."""
-    first, inputs, blocks = requests[0], samples.inputs, classifier_blocks(model)
-    update, (steps, batch) = first.optimizer.update, first.batches.shape
-    if steps == 1 or batch == 1:  # the layers need no setup, and have a faster outer product
-        return None
-    if type(update) is not SgdUpdate or update.weight_decay:
-        return None
-    if not (is_plain_relu(blocks) and isinstance(inputs, np.ndarray)):
-        return None
-    labels = samples.targets[np.stack([request.batches for request in requests], axis=1)]
-    parameters = _stack([request.parameters for request in requests])
-    if inputs.dtype != parameters.dtype or not are_labels(labels) or labels.min() < 0:
-        return None
-    mlp = InPlaceMlp(blocks, parameters)
-    totals = [
-        mlp.step(inputs.take(indices, 0), targets, learning_rate(update.lr, factor, parameters))
-        for (indices, _, factor), targets in zip(_step_by_step(requests), labels, strict=True)
-    ]
-    losses = (np.add.accumulate(np.divide(totals, batch))[-1] / steps).tolist()
-    return [
-        (trained, loss, first.state, _NO_STATISTICS, MEMORY**steps)
-        for trained, loss in zip(_frozen_rows(parameters), losses, strict=True)
-    ]
+    for array in (out, added, *state):
+        freeze_array(array)
+    return out, float(total / steps), state, added, MEMORY**steps
 
 
 def _step_by_step(

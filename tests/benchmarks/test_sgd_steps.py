@@ -59,7 +59,7 @@ def recurrent_row(name, target, peers=(EAGER, JIT), **options):
 TRANSFORMER = {'hidden_size': 32, 'num_heads': 2, 'num_layers': 2, 'ffn_size': 128}
 
 ROWS = {
-    'round_all_reduce': one_gradient_row('all_reduce', 0.9),
+    'round_all_reduce': one_gradient_row('all_reduce', 1.0),
     'round_parameter_server': one_gradient_row('parameter_server', 1.0),
     'round_gossip': one_gradient_row('gossip', 0.9, (GOSSIP,)),
     'lenet': cnn_row(2.5, 50, channels=[6, 16], kernel_size=5, padding='valid', hidden=[120, 84]),
@@ -72,7 +72,7 @@ ROWS = {
     'lstm': recurrent_row('lstm', 1.1),
     'mlp_200': Row(MLP, 1.3, 200),
     'mlp_adam': Row(MLP, 1.0, 100, rounds=3, adam=True),
-    'mlp_small': Row({'mlp': {'hidden': [32]}}, 1.0, 200, rounds=8),
+    'mlp_small': Row({'mlp': {'hidden': [32]}}, 1.3, 200, rounds=8),
     'mlp_batch_512': Row(MLP, 1.0, 20, batch_size=512, rounds=3),
     'mlp_1024': Row({'mlp': {'hidden': [1024, 1024]}}, 1.0, 30),
     'transformer': Row(
@@ -90,7 +90,6 @@ MEASURED_BELOW_TARGET = {
     'round_all_reduce': 0.81,
     'round_parameter_server': 1.0,  # it misses in some runs
     'round_gossip': 0.57,
-    'mlp_small': 0.91,
     'mlp_batch_512': 1.0,  # it misses in some runs
 }
 """The speedups of the rows that miss their targets on an EPYC (Zen 3); see docs/performance.md.

@@ -23,7 +23,9 @@ CASES = {
     'parameter_server': ('parameter_server', SGD),
     'local_adam': ({'parameter_server': {'local_steps': 2}}, {'adam': {'lr': 0.01, 'eps': 0.01}}),
     'gossip': ('gossip', SGD),
+    'small_local_sgd': ({'parameter_server': {'local_steps': 4}}, SGD),
 }
+HIDDEN = dict.fromkeys(CASES, 500) | {'small_local_sgd': 100}
 
 
 def signed_sums(parameters):
@@ -39,7 +41,7 @@ def test_final_weights_are_unchanged(name, tmp_path):
         'cluster': {'topology': {'star': {'workers': 3, 'servers': 1}}},
         'learning': {
             'data': 'digits',
-            'model': {'mlp': {'hidden': [500], 'activation': 'tanh'}},
+            'model': {'mlp': {'hidden': [HIDDEN[name]], 'activation': 'tanh'}},
             'optimizer': optimizer,
         },
         'training': training,

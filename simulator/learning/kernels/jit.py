@@ -82,6 +82,13 @@ def allocate_aligned(*shape: int, zeroed: bool = False) -> Buffer:
     return memory[start : start + size].reshape(shape)
 
 
+def copy_aligned(array: NDArray[Any]) -> Buffer:
+    """Return a writable float32 copy that is aligned to a cache line."""
+    copy = allocate_aligned(*array.shape)
+    copy[...] = array
+    return copy
+
+
 def read_only(array: NDArray[Any], dtype: type[np.generic]) -> NDArray[Any]:
     """Return a contiguous read-only view or copy, so that a kernel sees a single signature."""
     array = np.ascontiguousarray(array, dtype)

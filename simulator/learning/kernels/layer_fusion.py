@@ -11,7 +11,6 @@ import numpy as np
 from simulator.learning.arrays import Floats
 from simulator.learning.models.construction import arguments_of
 from simulator.learning.models.convolution import axis
-from simulator.learning.models.dense_blocks import mlp_blocks
 from simulator.learning.models.layer import Context, Layer, Views, Vjp, sequence
 
 if TYPE_CHECKING:
@@ -36,20 +35,6 @@ MLP_BATCH_SIZES = range(1, 257)
 
 MLP_MAX_OUTPUTS = 2**17
 """Largest product of batch size and layer width for the MLP kernel, which keeps it in the cache."""
-
-
-def mlp_sizes(chain: Sequence[Layer]) -> tuple[int, ...]:
-    """Return the layer sizes if the fused MLP kernel supports *chain*, or else ``()``.
-
-    Examples
-    --------
-    >>> from simulator.learning.models import Task
-    >>> from simulator.learning.models.mlp import mlp
-    >>> mlp_sizes(mlp(Task((28, 28), 10), hidden=[200, 200]).chain)
-    (784, 200, 200, 10)
-    """
-    blocks = mlp_blocks(chain)
-    return (blocks[0].inputs, *(block.units for block in blocks)) if blocks else ()
 
 
 def fuse_layers(chain: Sequence[Layer]) -> list[Layer]:

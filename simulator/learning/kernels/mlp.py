@@ -11,7 +11,6 @@ from __future__ import annotations
 
 from collections.abc import Sequence
 from functools import lru_cache
-from itertools import pairwise
 from typing import Any
 
 import numpy as np
@@ -54,6 +53,7 @@ from simulator.learning.kernels.strided import (
 )
 from simulator.learning.kernels.updates import AdamTerms, Descent, descend
 from simulator.learning.models.dense_blocks import DenseBlock
+from simulator.learning.optimizers.optimizer import FusedStep
 
 _BLOCK = np.dtype(
     [
@@ -77,16 +77,12 @@ _UPDATE_ROWS = 2 * TILE_ROWS
 """Rows of a weight gradient that are computed before they are applied."""
 
 _NO_FLOATS = np.empty(0, np.float32)
-_NO_ADAM = 0.0, 0.0, 0.0, 0.0, 0.0
+_NO_STEP = FusedStep(0.0, 0.0)
 _NO_NOISE = freeze_array(np.empty((0, 0), np.float32))
 
 
 class CompiledMlp:
     """An MLP with the cross-entropy loss, and the memory for one batch. Use it in one thread.
-
-    All methods take one worker's arrays, and return the mean loss. The parameters have shape (d,),
-    the inputs (B, ...), the labels (B,), and the noise for dropout (B, n). Samples with a negative
-    label are ignored.
 
     Attributes
     ----------
@@ -101,92 +97,46 @@ class CompiledMlp:
         memory = allocate_aligned(stored + scratch, zeroed=True)
         self._buffers = self.statistics, memory[:stored], memory[stored:]
 
-    def gradient(
+    def run(
         self,
         parameters: Floats,
         inputs: NDArray[Any],
         labels: NDArray[Any],
         noise: Floats | None,
         out: Floats,
+        step: FusedStep | None = None,
     ) -> float:
-        """Write the gradient to *out*."""
-        batch = self._batch(parameters, inputs, labels, noise)
-        unused = (_NO_FLOATS, _NO_FLOATS), (0.0, 0.0, 0.0, False), _NO_ADAM
-        return _train(self._table, *batch, *self._buffers, out, False, *unused)
+        """Write one worker's gradient, or its parameters after *step*, and return the mean loss.
 
-    def step(
-        self,
-        parameters: Floats,
-        inputs: NDArray[Any],
-        labels: NDArray[Any],
-        noise: Floats | None,
-        out: Floats,
-        *,
-        lr: float,
-        weight_decay: float = 0.0,
-        momentum: float = 0.0,
-        nesterov: bool = False,
-        velocity: Floats = _NO_FLOATS,
-        squares: Floats = _NO_FLOATS,
-        adam: AdamTerms = _NO_ADAM,
-    ) -> float:
-        """Write the parameters after a step to *out*, which may be *parameters* itself.
+        A step gives bitwise the result of the gradient followed by the optimizer's update.
 
-        The step is that of `sgd`, or of `adamw` if *adam* is given. *velocity* is the momentum
-        buffer or Adam's first moment, and *squares* the second moment. Both change in place.
-        The result is bitwise that of `gradient` followed by the optimizer's update.
+        Parameters
+        ----------
+        parameters : array, shape (d,)
+        inputs : array, shape (B, ...)
+        labels : array of int, shape (B,)
+            Samples with a negative label are ignored.
+        noise : array, shape (B, n), or None
+            The random numbers for dropout.
+        out : array, shape (d,)
+            Receives the result. For a step, it may be *parameters* itself.
+        step : FusedStep, optional
         """
-        batch = self._batch(parameters, inputs, labels, noise)
-        options = float(lr), float(weight_decay), float(momentum), bool(nesterov)
-        arguments = (*batch, *self._buffers, out, True, (velocity, squares), options, adam)
-        return _train(self._table, *arguments)
-
-    def _batch(
-        self, parameters: Floats, inputs: NDArray[Any], labels: NDArray[Any], noise: Floats | None
-    ) -> tuple[Floats, Floats, Offsets, Floats]:
-        return (
+        lr, weight_decay, momentum, nesterov, moments, adam = step or _NO_STEP
+        first_moment, second_moment = (*moments, _NO_FLOATS, _NO_FLOATS)[:2]
+        return _train(
+            self._table,
             read_only(parameters, np.float32),
             read_only(inputs.reshape(self._shape), np.float32),
             read_only(labels, np.int64),
             _NO_NOISE if noise is None else read_only(noise, np.float32),
+            *self._buffers,
+            out,
+            step is not None,
+            (first_moment, second_moment),
+            (float(lr), float(weight_decay), float(momentum), bool(nesterov)),
+            adam,
         )
-
-
-def backpropagate(
-    sizes: Sequence[int],
-    parameters: Floats,
-    inputs: Floats,
-    labels: NDArray[Any],
-    *,
-    out: Floats,
-    lr: Floats | None = None,
-) -> Floats:
-    """Write each worker's gradient of a ReLU MLP to *out*, and return the mean cross-entropies.
-
-    Parameters
-    ----------
-    sizes : sequence of int
-        Number of inputs, then the units of each dense layer.
-    parameters : array, shape (W, d)
-        Per layer, the weights (inputs, units) and then the bias.
-    inputs : array, shape (W, B, ...)
-    labels : array of int, shape (W, B)
-        Samples with a negative label are ignored.
-    out : array, shape (W, d)
-    lr : array, shape () or (W, 1), optional
-        If given, ``lr * gradient`` is subtracted from *out*, which may be *parameters* itself.
-    """
-    workers, batch = labels.shape
-    hidden = [DenseBlock(*shape, activation='relu') for shape in pairwise(sizes[:-1])]
-    mlp = CompiledMlp([*hidden, DenseBlock(sizes[-2], sizes[-1])], batch)
-    losses = np.empty(workers, np.float32)
-    for worker in range(workers):
-        gradient = out[worker] if lr is None else np.empty_like(out[worker])
-        operands = parameters[worker], inputs[worker], labels[worker], None, gradient
-        losses[worker] = mlp.gradient(*operands)
-        if lr is not None:
-            out[worker] -= np.float32(lr.item(worker if lr.size > 1 else 0)) * gradient
-    return losses
 
 
 @lru_cache(maxsize=256)

@@ -1,4 +1,4 @@
-"""Recognize the chains of layers that the compiled MLP kernel or `InPlaceMlp` can train."""
+"""Recognize the chains of layers that the compiled MLP kernel can train."""
 
 from __future__ import annotations
 
@@ -11,8 +11,11 @@ from simulator.learning.models.activations import CURVES
 from simulator.learning.models.construction import arguments_of
 from simulator.learning.models.layer import Layer
 
-MIN_PARAMETERS = 30_000
-"""Smallest model for the MLP kernel. Below it, the compile time dominates."""
+MIN_PARAMETERS = 5_000
+"""Smallest model for the MLP kernel.
+
+Below it, the layers are about as fast on a stack of workers, and need no compilation.
+"""
 
 
 class DenseBlock(NamedTuple):
@@ -35,12 +38,8 @@ def mlp_blocks(chain: Sequence[Layer]) -> tuple[DenseBlock, ...]:
     >>> mlp_blocks(mlp(Task((28, 28), 10), dropout=0.5).chain)[0]
     DenseBlock(inputs=784, units=64, batch_norm=False, activation='relu', dropout=0.5)
     """
-    parameters = sum(prod(weight.shape) for layer in chain for weight in layer.weights)
-    return dense_blocks(chain) if parameters >= MIN_PARAMETERS else ()
-
-
-def dense_blocks(chain: Sequence[Layer]) -> tuple[DenseBlock, ...]:
-    """Return the blocks of *chain* if it is an MLP of any size, or else ``()``."""
+    if sum(prod(weight.shape) for layer in chain for weight in layer.weights) < MIN_PARAMETERS:
+        return ()
     remaining = list(reversed(chain))
 
     def take(constructor: str) -> Mapping[str, Any]:

@@ -17,11 +17,11 @@ from simulator.learning.arrays import CACHE, DIVERGENCE, Floats, chunks, reuse_f
 from simulator.learning.kernels.attention_fusion import fuse_sublayers
 from simulator.learning.kernels.layer_fusion import MLP_BATCH_SIZES, MLP_MAX_OUTPUTS, fuse_layers
 from simulator.learning.models.activations import ACTIVATIONS
-from simulator.learning.models.dense_blocks import MIN_PARAMETERS, DenseBlock, dense_blocks
+from simulator.learning.models.dense_blocks import DenseBlock, mlp_blocks
 from simulator.learning.models.evaluation import evaluate, limit_batch_size, loss_gradient
 from simulator.learning.models.layer import Context, Layer, Views, Weight, sequence
 from simulator.learning.models.losses import CROSS_ENTROPY, Loss, are_labels, name_of
-from simulator.learning.models.model import Array, Evaluation, Gradients, Part
+from simulator.learning.models.model import Array, Evaluation, Gradients, Model, Part
 
 if TYPE_CHECKING:
     from simulator.learning.kernels.mlp import CompiledMlp
@@ -82,8 +82,7 @@ class Network:
         self.layers = tuple(_describe_layers(chain))
         self.chain = tuple(chain)
         self._body = sequence(fuse_layers(fuse_sublayers(chain)))
-        # The MLP kernel would bypass the methods that a subclass overrides.
-        self._mlp = dense_blocks(chain) if type(self) is Network else ()
+        self._mlp_blocks = mlp_blocks(chain)
         self._weights = list(_places(self._body.weights))
         self._statistics = list(_places(self._body.statistics))
         self.dimension = _size(self._body.weights)
@@ -143,11 +142,7 @@ class Network:
         noise: Floats | None = None,
     ) -> Gradients:
         """Compute each worker's loss and gradient, processing the workers in cache-sized chunks."""
-        if self.noise != (0 if noise is None else noise.shape[-1]):
-            raise ValueError(
-                f'noise: Expected {self.noise} random numbers per sample in training, found '
-                f'{0 if noise is None else noise.shape[-1]}.'
-            )
+        check_noise(self, noise)
         parameters = _contiguous_rows(parameters)
         inputs = _samples(parameters, inputs)
         workers, dtype = len(parameters), parameters.dtype
@@ -156,14 +151,20 @@ class Network:
             np.empty((workers, self.dimension), dtype),
             np.empty((workers, self.statistics.size), dtype),
         )
+        if mlp := compiled_mlp(self, dtype, targets):
+            for worker, out in enumerate(result.gradients):
+                batch = inputs[worker], targets[worker], None if noise is None else noise[worker]
+                result.losses[worker] = mlp.run(parameters[worker], *batch, out)
+                result.statistics[worker] = mlp.statistics
+            return result
         footprint = self.footprint(inputs.shape[1])
         if workers == 1 or 0 < workers * footprint <= CACHE:
-            self._fill(result, parameters, inputs, targets, noise)
+            self._backpropagate(result, parameters, inputs, targets, noise)
             return result
         for chunk in chunks(workers, footprint):
             part = Gradients(*(array[chunk] for array in result))
             draws = None if noise is None else noise[chunk]
-            self._fill(part, parameters[chunk], inputs[chunk], targets[chunk], draws)
+            self._backpropagate(part, parameters[chunk], inputs[chunk], targets[chunk], draws)
         return result
 
     @DIVERGENCE
@@ -190,25 +191,22 @@ class Network:
         perplexity = np.exp(loss) if self._predicts_tokens else np.full_like(loss, np.nan)
         return Evaluation(loss, accuracies / counts, perplexity)
 
+    @DIVERGENCE
     def fused_sgd_step(
         self, parameters: Floats, inputs: NDArray[Any], targets: NDArray[Any], lr: Floats
     ) -> tuple[Floats, Floats] | None:
-        """Run one SGD step with the fused MLP kernel, and return the losses and new parameters.
+        """Run one SGD step of a compiled MLP, and return the losses and new parameters.
 
-        Return None if the kernel does not support this network or batch. The result is bitwise
-        ``parameters - lr * gradients``, but the gradients are never stored. Writable *parameters*
-        are updated in place.
+        Return None if the MLP kernel does not support this network or batch, or if the network has
+        dropout or batch normalization. The result is bitwise ``parameters - lr * gradients``.
+        Writable *parameters* are updated in place.
         """
-        mlp = compiled_mlp(self, parameters.dtype, targets)
-        if mlp is None or self.noise or self.statistics.size:
+        if self.noise or self.statistics.size or not compiled_mlp(self, parameters.dtype, targets):
             return None
-        if not (parameters.flags.writeable and parameters.flags.c_contiguous):
-            parameters = parameters.copy()
-        losses = np.empty(len(parameters), np.float32)
-        for worker, own in enumerate(parameters):
-            rate = lr.item(worker if lr.size > 1 else 0)
-            losses[worker] = mlp.step(own, inputs[worker], targets[worker], None, own, lr=rate)
-        return losses, parameters
+        losses, gradients, _ = self.losses_and_gradients(parameters, inputs, targets)
+        gradients *= lr.astype(np.float32).reshape(-1, 1)
+        is_writable = parameters.flags.writeable and parameters.flags.c_contiguous
+        return losses, np.subtract(parameters, gradients, parameters if is_writable else gradients)
 
     def footprint(self, batch: int) -> float:
         """Estimate the memory in bytes for one worker's parameters, activations and gradients."""
@@ -223,7 +221,7 @@ class Network:
         context = Context(training=False, statistics=statistics, present=token_mask(samples))
         return self._body.forward(_views(parameters, self._weights), samples, context)[0]
 
-    def _fill(
+    def _backpropagate(
         self,
         result: Gradients,
         parameters: Floats,
@@ -231,12 +229,6 @@ class Network:
         targets: NDArray[Any],
         noise: Floats | None,
     ) -> None:
-        if mlp := compiled_mlp(self, parameters.dtype, targets):
-            for worker, out in enumerate(result.gradients):
-                batch = samples[worker], targets[worker], None if noise is None else noise[worker]
-                result.losses[worker] = mlp.gradient(parameters[worker], *batch, out)
-                result.statistics[worker] = mlp.statistics
-            return
         statistics = _views(result.statistics, self._statistics)
         context = Context(True, noise, statistics, token_mask(samples))
         outputs, vjp = self._body.forward(_views(parameters, self._weights), samples, context)
@@ -257,18 +249,26 @@ class Network:
         return evaluate(self.loss, outputs, shared)
 
 
-def classifier_blocks(network: Network) -> tuple[DenseBlock, ...]:
-    """Return the blocks of an MLP that trains on the cross-entropy, or else ``()``."""
-    blocks = network._mlp  # noqa: SLF001 - a method would become part of the public class
-    return blocks if network.training_loss is CROSS_ENTROPY else ()
+def check_noise(model: Model, noise: Floats | None) -> None:
+    """Raise an error unless *noise* has as many random numbers per sample as *model* needs."""
+    found = 0 if noise is None else noise.shape[-1]
+    if found != model.noise:
+        raise ValueError(
+            f'noise: Expected {model.noise} random numbers per sample in training, found {found}.'
+        )
 
 
-def compiled_mlp(
-    network: Network, dtype: np.dtype[Any], targets: NDArray[Any]
-) -> CompiledMlp | None:
-    """Return the MLP kernel for batches with *targets* (W, B), or None if it does not apply."""
-    blocks = classifier_blocks(network)
-    if not blocks or network.dimension < MIN_PARAMETERS or dtype != np.float32:
+def compiled_mlp(model: Model, dtype: np.dtype[Any], targets: NDArray[Any]) -> CompiledMlp | None:
+    """Return the MLP kernel for batches with *targets* (W, B), or None if the layers must run.
+
+    This is the only place that chooses between the two. The choice does not depend on the number
+    of workers, so neither does the rounding.
+    """
+    # The kernel would bypass a method that a subclass or a plug-in has replaced.
+    if type(model) is not Network or 'losses_and_gradients' in vars(model):
+        return None
+    blocks = model._mlp_blocks  # noqa: SLF001 - a method would become part of the public class
+    if not blocks or model.training_loss is not CROSS_ENTROPY or dtype != np.float32:
         return None
     batch, widest = targets.shape[1], max(block.units for block in blocks)
     if not are_labels(targets) or batch not in MLP_BATCH_SIZES or batch * widest > MLP_MAX_OUTPUTS:

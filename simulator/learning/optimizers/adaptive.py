@@ -12,6 +12,7 @@ from pydantic import Strict
 from simulator.aliases import Alias, accepts_aliases
 from simulator.learning.arrays import Floats, freeze_array
 from simulator.learning.optimizers.optimizer import (
+    FusedStep,
     LearningRate,
     Optimizer,
     State,
@@ -286,7 +287,7 @@ def _adam(lr: float, betas: tuple[float, float], eps: float, weight_decay: float
         from simulator.learning.kernels import vector_operations
 
         shape, size = parameters.shape, parameters.shape[-1]
-        weights = next_corrections(state[2:], betas)
+        weights = _next_corrections(state[2:], betas)
         rates = np.broadcast_to(learning_rate(lr, factor, parameters), weights[0].shape)
         # Numba treats read-only arrays as another type; freezing all of them avoids a second
         # compilation
@@ -299,11 +300,17 @@ def _adam(lr: float, betas: tuple[float, float], eps: float, weight_decay: float
         means, squares = (array.reshape(shape) for array in moments)
         return moved.reshape(shape), MomentsState(means, squares, *weights)
 
-    with_rule(update, 'adam', lr=lr, betas=betas, eps=eps, weight_decay=weight_decay)
+    def fuse(state: State, factor: float) -> tuple[FusedStep, State]:
+        moments, weights = state[:2], _next_corrections(state[2:], betas)
+        terms = float(betas[0]), float(betas[1]), weights[0].item(), weights[1].item(), float(eps)
+        step = FusedStep(lr * factor, weight_decay, moments=moments, adam=terms)
+        return step, MomentsState(*moments, *weights)
+
+    with_rule(update, 'adam', fuse, lr=lr, betas=betas, eps=eps, weight_decay=weight_decay)
     return Optimizer(_zero_moments, update)
 
 
-def next_corrections(weights: Sequence[Floats], betas: Sequence[float]) -> list[Floats]:
+def _next_corrections(weights: Sequence[Floats], betas: Sequence[float]) -> list[Floats]:
     """Advance Adam's bias corrections, the weights of a `MomentsState`, by one step."""
     return [_average(old, 1.0, beta) for old, beta in zip(weights, betas, strict=True)]
 

@@ -11,6 +11,7 @@ from annotated_types import Ge, Lt
 from simulator.aliases import Alias, accepts_aliases
 from simulator.learning.arrays import Floats
 from simulator.learning.optimizers.optimizer import (
+    FusedStep,
     LearningRate,
     Optimizer,
     State,
@@ -50,7 +51,11 @@ class SgdUpdate:
     @property
     def rule(self) -> UpdateRule:
         """The formula, for other backends."""
-        return UpdateRule(self, 'sgd', {'lr': self.lr, 'weight_decay': self.weight_decay})
+        options = {'lr': self.lr, 'weight_decay': self.weight_decay}
+        return UpdateRule(self, 'sgd', options, self._fuse)
+
+    def _fuse(self, state: State, factor: float) -> tuple[FusedStep, State]:
+        return FusedStep(self.lr * factor, self.weight_decay), state
 
     def __call__(
         self, gradient: Floats, state: State, parameters: Floats, factor: float | Floats = 1.0
@@ -196,7 +201,8 @@ def _add_scaled(base: Floats, factor: float | Floats, term: Floats) -> Floats:
     if not alike:
         return base + factor * term
     large = base.size >= _COMPILED_FROM and base.shape[-1] >= _COMPILED_FROM
-    if large and base.dtype == np.float32 and base.flags.c_contiguous and np.size(factor) == 1:
+    suits_kernel = large and base.dtype == np.float32 and base.flags.c_contiguous
+    if suits_kernel and np.size(factor) == 1:
         from simulator.learning.kernels.updates import add_scaled
 
         return add_scaled(base, np.asarray(factor).item(), term)
@@ -215,5 +221,11 @@ def _with_momentum(lr: float, momentum: float, *, nesterov: bool, weight_decay: 
         moved = _add_scaled(parameters, learning_rate(-lr, factor, parameters), step)
         return moved, MomentumState(velocity)
 
-    with_rule(update, 'sgd', lr=lr, weight_decay=weight_decay, momentum=momentum, nesterov=nesterov)
+    def fuse(state: State, factor: float) -> tuple[FusedStep, State]:
+        step = FusedStep(lr * factor, weight_decay, momentum, nesterov, moments=state)
+        return step, MomentumState(*state)
+
+    with_rule(
+        update, 'sgd', fuse, lr=lr, weight_decay=weight_decay, momentum=momentum, nesterov=nesterov
+    )
     return Optimizer(lambda parameters: MomentumState(np.zeros_like(parameters)), update)

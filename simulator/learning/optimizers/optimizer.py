@@ -57,17 +57,44 @@ class Optimizer(NamedTuple):
     update: Update
 
 
+class FusedStep(NamedTuple):
+    """The terms of one SGD or AdamW step, which a kernel applies while it computes the gradient.
+
+    Attributes
+    ----------
+    moments : tuple of array
+        The momentum buffer, or Adam's two moments. The kernel updates them in place.
+    adam : tuple of float
+        The two betas, their bias corrections 1 - beta^t, and epsilon. All are 0 for SGD.
+    """
+
+    lr: float
+    weight_decay: float
+    momentum: float = 0.0
+    nesterov: bool = False
+    moments: tuple[Floats, ...] = ()
+    adam: tuple[float, float, float, float, float] = (0.0, 0.0, 0.0, 0.0, 0.0)
+
+
+Fuse = Callable[[State, float], tuple[FusedStep, State]]
+"""Maps a state and a factor on the learning rate to the next step and the state after it."""
+
+
 class UpdateRule(NamedTuple):
-    """The formula of a built-in update function, from which another backend can rebuild it."""
+    """The formula of a built-in update function, from which another backend can rebuild it.
+
+    *fuse* is None unless a kernel can apply the update.
+    """
 
     update: Update
     formula: str
     options: dict[str, Any]
+    fuse: Fuse | None = None
 
 
-def with_rule(update: Update, formula: str, **options: Any) -> Update:
+def with_rule(update: Update, formula: str, fuse: Fuse | None = None, **options: Any) -> Update:
     """Attach an `UpdateRule` to an update function as its attribute `rule`."""
-    update.rule = UpdateRule(update, formula, options)  # type: ignore[attr-defined]
+    update.rule = UpdateRule(update, formula, options, fuse)  # type: ignore[attr-defined]
     return update
 
 

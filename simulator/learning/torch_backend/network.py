@@ -82,7 +82,7 @@ class TorchNetwork(Network):
         return outputs
 
     @reproducible_torch()
-    def _fill(
+    def _backpropagate(
         self,
         result: Gradients,
         parameters: Floats,

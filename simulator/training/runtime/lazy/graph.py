@@ -18,7 +18,7 @@ from simulator.learning import GradientPool, Learning, Optimizer, freeze_array
 from simulator.learning.arrays import DIVERGENCE, Floats
 from simulator.learning.batches import Indices
 from simulator.learning.optimizers.optimizer import rule_of
-from simulator.learning.requests import GRADIENT, MEMORY, decay_statistics
+from simulator.learning.requests import GRADIENT, MEMORY, RequestKind, decay_statistics
 from simulator.training.journal.journal import Journal
 from simulator.training.journal.marks import Rows, Skippable, pure
 from simulator.training.journal.values import SKIPPED
@@ -42,17 +42,10 @@ class Batched:
 
 @dataclass(eq=False)
 class Training(Batched, Skippable):
-    """Computes gradients or local steps for many workers in one batch.
-
-    All workers in the batch take the same number of steps on the same number of samples, and
-    either all or none of them have factors on the learning rate.
-    """
+    """Computes the gradients or local steps of many workers, whose requests are of one kind."""
 
     pool: GradientPool
-    optimizer: Optimizer
-    steps: int
-    samples: int
-    has_factors: bool
+    kind: RequestKind
     _started: tuple[list[Contribution], Iterable[Any]] | None = None
     user_code = 'model, dataset or optimizer'
 
@@ -66,7 +59,7 @@ class Training(Batched, Skippable):
             started = self._begin(rows)
         contributions, results = started
         rows.clear()  # the values may be large
-        is_stateful = has_state(self.optimizer)
+        is_stateful = has_state(self.kind.optimizer)
         for contribution, result in zip(contributions, results, strict=True):
             value, loss, state, statistics, remains = result
             self._complete(contribution, loss, (statistics, remains) if statistics.size else None)
@@ -121,7 +114,7 @@ class Training(Batched, Skippable):
         return self.pool.results(contributions, among_others=among_others)
 
     def _state(self, start: Floats, previous: Any, *extras: Floats) -> Any:
-        state = previous.state if isinstance(previous, Stepped) else self.optimizer.init(start)
+        state = previous.state if isinstance(previous, Stepped) else self.kind.optimizer.init(start)
         return type(state)(*extras, *state[len(extras) :]) if extras else state
 
 
@@ -132,7 +125,7 @@ class NoTraining(Training):
         for contribution in contributions:
             start = contribution.parameters
             update = _fixed_update(contribution.worker, len(start))
-            value = update if self.optimizer is GRADIENT else start - update
+            value = update if self.kind.optimizer is GRADIENT else start - update
             yield value, 0.0, contribution.state, EMPTY, 1.0
 
 
@@ -305,14 +298,13 @@ class Graph:
             self.bind(operands)
         start = operands[0]
         contribution: Contribution = operands[-1]
-        batches, has_factors = contribution.batches, contribution.factors is not None
         if self._learning.pool.reads_statistics:
             carried = start.statistics.estimate if start.statistics else None
             operands = *operands[:-1], carried, contribution
         contribution.computed = vector = Vector(
             self,
             next(self._numbers),
-            self._training(contribution.optimizer, len(batches), batches.size, has_factors),
+            self._training(contribution.kind),
             operands,
             start.length,
             weight,
@@ -331,7 +323,7 @@ class Graph:
                 pure=False,
             )
             mass = 1.0 if vector.is_gradient else before.mass
-            vector.statistics = Statistics(estimate, mass, before.age + len(batches))
+            vector.statistics = Statistics(estimate, mass, before.age + len(contribution.batches))
         return vector
 
     def honest(self, operand: Any) -> Any:
@@ -437,11 +429,16 @@ def _start_training(batches: Iterable[list[Vector]]) -> None:
         vectors
         for vectors in batches
         if type(function := vectors[0].function) is Training
-        and (function.optimizer is GRADIENT or rule_of(function.optimizer.update))
+        and (function.kind.optimizer is GRADIENT or rule_of(function.kind.optimizer.update))
     ]
     if len(training) > 1:
-        for vectors in sorted(training, key=lambda vectors: -vectors[0].function.samples):
+        for vectors in sorted(training, key=_samples_per_request, reverse=True):
             vectors[0].function.start(vectors)
+
+
+def _samples_per_request(vectors: list[Vector]) -> int:
+    kind: RequestKind = vectors[0].function.kind
+    return kind.steps * kind.batch_size
 
 
 def _by_level(pending: list[Vector]) -> defaultdict[int, defaultdict[Any, list[Vector]]]:

@@ -5,16 +5,16 @@ from concurrent.futures import ThreadPoolExecutor
 import numpy as np
 import pytest
 
+from simulator.compatibility.restored.mlp_kernel import backpropagate
 from simulator.learning import Task, requests
 from simulator.learning.arrays import freeze_array
 from simulator.learning.data import Samples
-from simulator.learning.kernels.mlp import CompiledMlp, backpropagate
 from simulator.learning.models.activations import CURVES, activation
 from simulator.learning.models.dense import dense
 from simulator.learning.models.dense_blocks import mlp_blocks
 from simulator.learning.models.layer import flatten
 from simulator.learning.models.mlp import mlp
-from simulator.learning.models.network import compiled_mlp
+from simulator.learning.models.network import Network, compiled_mlp
 from simulator.learning.models.normalization import batch_norm, dropout
 from simulator.learning.optimizers.adaptive import adam, adamw
 from simulator.learning.optimizers.descent import sgd
@@ -31,6 +31,7 @@ STYLES = {
     'dropout': {'dropout': 0.3},
     'batch norm': {'batch_norm': True},
     'all': {'batch_norm': True, 'activation': 'tanh', 'dropout': 0.1},
+    'small': {'hidden': [15]},
     'wide': {'hidden': [1024, 70]},
 }
 OPTIMIZERS = {
@@ -96,7 +97,7 @@ def test_nan_and_infinity_spread_as_in_numpy_and_stay_with_their_worker(style, p
         np.testing.assert_array_equal(found[1], unaffected[1])
 
 
-def test_each_thread_reuses_a_workspace_of_its_own():
+def test_each_thread_reuses_its_own_workspace():
     model, parameters, _, targets, _ = problem('relu')
     arguments = model, parameters.dtype, targets
     kernel = compiled_mlp(*arguments)
@@ -138,15 +139,15 @@ def local_steps(style, optimizer, *, rules=None, state=None, workers=(0, 1), dty
 
 @pytest.mark.slow
 @pytest.mark.parametrize('options', OPTIMIZERS.values(), ids=OPTIMIZERS)
-@pytest.mark.parametrize('style', ['relu', 'dropout', 'all'])
+@pytest.mark.parametrize('style', ['relu', 'small', 'dropout', 'all'])
 def test_fused_steps_are_bitwise_gradient_then_update(style, options, monkeypatch):
     optimizer = sgd(lr=0.01, **options)
     with monkeypatch.context() as patch:
-        patch.delattr(CompiledMlp, 'gradient')
+        patch.delattr(Network, 'losses_and_gradients')
         fused = local_steps(style, optimizer)
         np.testing.assert_equal(local_steps(style, optimizer, workers=[1]), fused[1:])
     monkeypatch.setattr(requests, 'rule_of', lambda _: None)
-    monkeypatch.delattr(CompiledMlp, 'step')
+    monkeypatch.delattr(requests, '_compute_in_kernel')
     np.testing.assert_equal(fused, local_steps(style, optimizer))
 
 
@@ -156,10 +157,10 @@ def test_fused_steps_are_bitwise_gradient_then_update(style, options, monkeypatc
 )
 def test_fused_adam_steps_are_bitwise_gradient_then_update(optimizer, monkeypatch):
     with monkeypatch.context() as patch:
-        patch.delattr(CompiledMlp, 'gradient')
+        patch.delattr(Network, 'losses_and_gradients')
         fused = local_steps('all', optimizer)
     monkeypatch.setattr(requests, 'rule_of', lambda _: None)
-    monkeypatch.delattr(CompiledMlp, 'step')
+    monkeypatch.delattr(requests, '_compute_in_kernel')
     np.testing.assert_equal(fused, local_steps('all', optimizer))
 
 
@@ -220,7 +221,7 @@ def test_fused_steps_agree_with_a_pytorch_training_loop(options):
     assert_close([pool.running(0)], [np.concatenate(running)])
 
 
-def test_the_functions_for_stacks_of_plain_mlps_apply_each_worker_s_learning_rate():
+def test_released_step_functions_apply_one_learning_rate_per_worker():
     model, parameters, inputs, targets, _ = problem('relu')
     losses, gradients, _ = model.losses_and_gradients(parameters, inputs, targets)
     lr, sizes, out = np.float32([[0.1], [0.3]]), (331, *HIDDEN, 19), np.empty_like(parameters)
@@ -233,7 +234,7 @@ def test_the_functions_for_stacks_of_plain_mlps_apply_each_worker_s_learning_rat
 
 
 @pytest.mark.parametrize('style', ['dropout', 'batch norm'])
-def test_a_step_that_cannot_take_noise_or_return_statistics_declines(style):
+def test_fused_sgd_step_returns_none_with_dropout_or_batch_norm(style):
     model, parameters, inputs, targets, _ = problem(style)
     assert model.fused_sgd_step(parameters, inputs, targets, np.float32(0.1)) is None
 
@@ -255,7 +256,7 @@ RELU = activation('relu', (100,))
         [RELU, dense(99, 100, 'zeros'), RELU],
     ],
 )
-def test_other_chains_are_left_to_numpy(between):
+def test_mlp_blocks_rejects_unsupported_chains(between):
     first, last = [flatten((400,)), dense(400, 100, 'zeros')], dense(100, 3, 'zeros')
     assert mlp_blocks([*first, RELU, last])
     assert not mlp_blocks([*first, *between, last])

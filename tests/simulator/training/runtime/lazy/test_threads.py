@@ -31,7 +31,11 @@ def stored_model(scenario, out):
 
 
 @pytest.mark.slow
-@pytest.mark.parametrize('learning', [{}, {'augmentation': {'flip': True}}], ids=['plain', 'flip'])
+@pytest.mark.parametrize(
+    'learning',
+    [{}, {'augmentation': {'flip': True}}, {'model': {'mlp': {'hidden': [100]}}}],
+    ids=['plain', 'flip', 'kernel'],
+)
 def test_unequal_clients_overlap_and_keep_their_results(tmp_path, monkeypatch, learning):
     monkeypatch.setattr(requests, 'THREAD_FLOPS', 0)
     monkeypatch.setattr(requests, '_threads', lambda: None)

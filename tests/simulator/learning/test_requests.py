@@ -1,17 +1,19 @@
-"""In-place SGD steps have the bits of a loop over the NumPy layers."""
+"""Batched requests give the bits of a loop over one worker's gradients and updates."""
+
+from dataclasses import replace
 
 import numpy as np
 import pytest
 
 from simulator.learning import Task
 from simulator.learning.data import Samples
-from simulator.learning.models.in_place import InPlaceMlp
 from simulator.learning.models.mlp import mlp
-from simulator.learning.models.network import Network
+from simulator.learning.models.network import Network, compiled_mlp
 from simulator.learning.optimizers.descent import sgd
 from simulator.learning.requests import GRADIENT, GradientRequest, compute_batch
 
 STEPS = 9
+FEATURES = {'layers': 13, 'kernel': 100}
 
 
 def problem(features=13, batch=7, lr=0.1, lowest_label=0, dtype=np.float32, update=(), **options):
@@ -28,7 +30,7 @@ def problem(features=13, batch=7, lr=0.1, lowest_label=0, dtype=np.float32, upda
 
 
 @np.errstate(all='ignore')
-def train_with_layers(model, samples, request):
+def train_in_a_loop(model, samples, request):
     parameters, state, total = request.parameters, request.state, np.float32(0)
     for step, batch in enumerate(request.batches):
         noise = None if request.noise is None else request.noise[None, step]
@@ -41,51 +43,54 @@ def train_with_layers(model, samples, request):
     return parameters, float(total / STEPS)
 
 
-def assert_same_results(options, disable_other_path):
-    model, samples, requests = problem(**options)
-    expected = [train_with_layers(model, samples, request) for request in requests]
-    disable_other_path()
-    for count in (1, 3):  # the second call also shows that the first left its request unchanged
-        results = compute_batch(model, samples, requests[:count])
-        np.testing.assert_equal([result[:2] for result in results], expected[:count])
-
-
+@pytest.mark.parametrize('features', FEATURES.values(), ids=FEATURES)
 @pytest.mark.parametrize(
     'options',
     [
-        {'hidden': [32]},
-        {'hidden': [45, 1, 9]},
-        {'features': 1, 'batch': 2},
-        {'features': 500, 'batch': 257},
-        {'lr': 1e30},
-    ],
-    ids=str,
-)
-def test_steps_in_place_have_the_bits_of_the_layers(options, monkeypatch):
-    assert_same_results(options, lambda: monkeypatch.delattr(Network, 'losses_and_gradients'))
-
-
-@pytest.mark.parametrize(
-    'options',
-    [
+        {},
+        {'hidden': [55, 1, 9]},
         {'activation': 'tanh'},
         {'batch_norm': True},
         {'dropout': 0.5},
         {'loss': 'squared_error'},
         {'update': {'weight_decay': 0.1}},
         {'update': {'momentum': 0.9}},
+        {'lr': 1e30},
         {'lowest_label': -1},
         {'dtype': np.float64},
         {'batch': 1},
+        {'batch': 257},
     ],
     ids=str,
 )
-def test_other_steps_use_the_layers(options, monkeypatch):
-    assert_same_results(options, lambda: monkeypatch.delattr(InPlaceMlp, 'step'))
+def test_local_steps_equal_a_plain_loop_for_any_number_of_workers(options, features):
+    model, samples, requests = problem(features, **options)
+    expected = [train_in_a_loop(model, samples, request) for request in requests]
+    for count in (1, 3):  # the second call also shows that the first left its request unchanged
+        results = compute_batch(model, samples, requests[:count])
+        np.testing.assert_equal([result[:2] for result in results], expected[:count])
 
 
-@pytest.mark.parametrize('features', [13, 500], ids=['in place', 'compiled'])
-def test_no_faster_path_bypasses_a_gradient_method_that_a_plugin_has_replaced(features):
+@pytest.mark.parametrize(
+    ('features', 'hidden', 'is_compiled'),
+    [(FEATURES['layers'], 64, False), (FEATURES['kernel'], 64, True), (784, 32, True)],
+)
+def test_small_mlps_use_the_kernel_and_tiny_ones_the_layers(features, hidden, is_compiled):
+    model = mlp(Task((features,), 5), hidden=[hidden])
+    for workers in (1, 100):
+        kernel = compiled_mlp(model, np.float32, np.zeros((workers, 32), int))
+        assert (kernel is not None) == is_compiled
+
+
+@pytest.mark.parametrize('features', FEATURES.values(), ids=FEATURES)
+def test_request_without_the_noise_for_dropout_is_rejected(features):
+    model, samples, [request, *_] = problem(features, dropout=0.5)
+    with pytest.raises(ValueError, match='Expected 64 random numbers'):
+        list(compute_batch(model, samples, [replace(request, noise=None)]))
+
+
+@pytest.mark.parametrize('features', FEATURES.values(), ids=FEATURES)
+def test_gradient_method_that_a_plugin_replaced_is_not_bypassed(features):
     model, samples, [steps, *_] = problem(features)
 
     def zero_gradients(*arguments):
