@@ -8,6 +8,7 @@ from functools import reduce
 
 import numpy as np
 
+from simulator.host.jit import is_jit_disabled
 from simulator.learning.arrays import Floats, chunks
 
 COMPILED_FROM = 20_000
@@ -70,5 +71,7 @@ def mean_in_float64(vectors: Sequence[Floats]) -> Floats:
 
 
 def _suit_kernel(vectors: Sequence[Floats]) -> bool:
+    if is_jit_disabled():
+        return False
     shape = (vectors[0].size,)
     return all(vector.dtype == np.float32 and vector.shape == shape for vector in vectors)

@@ -19,12 +19,15 @@ from simulator.cluster.engine.submission import lay_schedule
 from simulator.cluster.kernel import engine, fair
 from simulator.cluster.networking.network import Network
 from simulator.cluster.networking.routes import RouteTable
+from simulator.host.jit import is_jit_disabled
 from simulator.host.memory import rare_collections
 from simulator.host.shadowing import child_path
 
 
 def is_compiled() -> bool:
-    """Return whether numba's cache has the current version of the kernel."""
+    """Return whether numba's cache has the current version of the kernel, or none is needed."""
+    if is_jit_disabled():
+        return True
     return bool(engine.advance._cache._cache_file._load_index())  # noqa: SLF001 - see `entry`
 
 

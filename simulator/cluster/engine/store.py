@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Callable, Iterable
 from functools import cache
 from types import MethodType
-from typing import Any
+from typing import Any, cast
 
 import numba
 import numpy as np
@@ -16,6 +16,7 @@ from simulator.cluster.kernel import constants, crashes, engine
 from simulator.cluster.networking.network import Network
 from simulator.cluster.networking.routes import RouteTable
 from simulator.cluster.networking.tcp import FAR_LATENCY, PAYLOAD_FRACTION, TcpModel
+from simulator.host.jit import is_jit_disabled
 from simulator.host.memory import refuse_above
 
 Records = NDArray[Any]
@@ -345,6 +346,8 @@ def entry_point(name: str) -> Callable[..., Any]:
     argument is the address of the kernel's state record (`world`).
     """
     dispatcher: Any = getattr(engine, name, None) or getattr(crashes, name)
+    if is_jit_disabled():
+        return cast('Callable[..., Any]', dispatcher)
     signature = tuple(map(numba.typeof, (0, *CALLS[name])))
     if signature not in dispatcher.overloads:
         dispatcher.compile(signature)

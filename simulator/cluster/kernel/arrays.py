@@ -17,9 +17,16 @@ from numba.np.arrayobj import make_array, populate_array
 from numba.np.numpy_support import from_dtype
 
 from simulator.cluster.engine.state import ARRAYS, WORLD
+from simulator.cluster.kernel import interpreted
+from simulator.host.jit import is_jit_disabled
 
 
-@intrinsic
+def _intrinsic(in_python: Any) -> Any:
+    """Declare an intrinsic, which *in_python* replaces if numba does not compile."""
+    return lambda define: in_python if is_jit_disabled() else intrinsic(define)
+
+
+@_intrinsic(interpreted.world_at)
 def world_at(_typing, _address):
     """Convert a memory address passed from Python to the kernel's state record."""
     world = from_dtype(WORLD)
@@ -50,8 +57,7 @@ def _accessor(name: str) -> Any:
         return array_type(world), codegen
 
     find.__name__ = f'{name}_of'
-    compiled: Any = intrinsic(find)
-    return compiled
+    return _intrinsic(interpreted.accessor(name))(find)
 
 
 tasks_of = _accessor('tasks')  # ring buffer of tasks that wait for others
@@ -87,7 +93,7 @@ work_of = _accessor('work')  # slots with an event at the current time
 spare_of = _accessor('spare')  # scratch for sorting
 
 
-@intrinsic
+@_intrinsic(interpreted.bits_of)
 def bits_of(_typing, _number):
     """Reinterpret the bits of a float64 as an int64."""
 
@@ -97,7 +103,7 @@ def bits_of(_typing, _number):
     return types.int64(types.float64), codegen
 
 
-@intrinsic
+@_intrinsic(interpreted.prefetch)
 def prefetch(_typing, array, _index):
     """Prefetch the cache line that holds ``array[index]``.
 

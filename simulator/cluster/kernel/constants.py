@@ -11,6 +11,9 @@ from typing import Any
 import numpy as np
 from numba import njit
 
+from simulator.cluster.kernel import interpreted
+from simulator.host.jit import is_jit_disabled
+
 # NumPy integers: with Python integers, numba would compile a specialization per constant.
 NONE = np.int64(-1)
 ZERO, ONE = np.arange(2)
@@ -43,6 +46,8 @@ def entry(function: Callable[..., Any], *, nogil: bool = True, **options: Any) -
     Numba's cache stamp covers only the function's own file. It is replaced with a hash of the whole
     kernel, so that changes to callees or record types also invalidate the cache.
     """
+    if is_jit_disabled():
+        return interpreted.entry(function)
     compiler = njit(cache=True, nogil=nogil, **_PLAIN, **options)
     dispatcher = compiler(function)
     dispatcher._cache._cache_file._source_stamp = _stamp()  # noqa: SLF001 - there is no other way

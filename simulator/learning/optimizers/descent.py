@@ -9,6 +9,7 @@ import numpy as np
 from annotated_types import Ge, Lt
 
 from simulator.aliases import Alias, accepts_aliases
+from simulator.host.jit import is_jit_disabled
 from simulator.learning.arrays import Floats
 from simulator.learning.optimizers.optimizer import (
     FusedStep,
@@ -202,7 +203,7 @@ def _add_scaled(base: Floats, factor: float | Floats, term: Floats) -> Floats:
         return base + factor * term
     large = base.size >= _COMPILED_FROM and base.shape[-1] >= _COMPILED_FROM
     suits_kernel = large and base.dtype == np.float32 and base.flags.c_contiguous
-    if suits_kernel and np.size(factor) == 1:
+    if suits_kernel and np.size(factor) == 1 and not is_jit_disabled():
         from simulator.learning.kernels.updates import add_scaled
 
         return add_scaled(base, np.asarray(factor).item(), term)

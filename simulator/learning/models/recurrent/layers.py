@@ -7,6 +7,7 @@ from typing import TYPE_CHECKING
 
 import numpy as np
 
+from simulator.host.jit import is_jit_disabled
 from simulator.learning.arrays import Floats
 from simulator.learning.models.construction import Recorded, record_arguments
 from simulator.learning.models.initialization import Draw
@@ -131,7 +132,7 @@ def _find_kernel(cell: Cell, units: int) -> CompiledCell | None:
     if not isinstance(cell.unroll, Recorded):
         return None
     constructor, options = cell.unroll.constructor, cell.unroll.options
-    if units < MIN_COMPILED_UNITS.get(constructor, inf):
+    if is_jit_disabled() or units < MIN_COMPILED_UNITS.get(constructor, inf):
         return None
     if constructor == 'lstm_cell':
         from simulator.learning.kernels.lstm import compiled_lstm
