@@ -9,23 +9,18 @@ from annotated_types import Ge
 
 from simulator.registry import Promises
 from simulator.robust.aggregation.mean import average
-from simulator.robust.aggregation.rule import Needs, rule
-from simulator.robust.arrays import Indices, Vector, Vectors, squared_norms
-
-
-def _smallest_norms(vectors: Vectors, *, f: int) -> Indices:
-    return np.argsort(squared_norms(vectors), kind='stable')[: len(vectors) - f]
+from simulator.robust.aggregation.rule import Needs, Outcome, rule
+from simulator.robust.arrays import Vectors, squared_norms
 
 
 @rule(
     needs=Needs(2, 1),
     flops=lambda n, d, **_: 3.0 * n * d,
     promises=Promises(translation_equivariant=False, returns_unanimous=False),
-    selects=_smallest_norms,
     on_updates=True,
     selects_by_norm=True,
 )
-def cge(vectors: Vectors, chosen: Indices, *, f: Annotated[int, Ge(0)]) -> Vector:
+def cge(vectors: Vectors, *, f: Annotated[int, Ge(0)]) -> Outcome:
     """Average the n - f updates with the smallest norms (comparative gradient elimination, CGE).
 
     Parameters
@@ -43,4 +38,6 @@ def cge(vectors: Vectors, chosen: Indices, *, f: Annotated[int, Ge(0)]) -> Vecto
     >>> cge(np.array([[1.0], [-99.0], [2.0]]), f=1)
     array([1.5])
     """
-    return average(vectors, chosen)
+    order = np.argsort(squared_norms(vectors), kind='stable')
+    selected = order[: len(vectors) - f]
+    return Outcome(average(vectors, selected), selected)

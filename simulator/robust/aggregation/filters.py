@@ -13,8 +13,8 @@ from simulator.registry import Promises
 from simulator.robust.aggregation.costs import pair_flops
 from simulator.robust.aggregation.distances import coordinates
 from simulator.robust.aggregation.mean import average, weighted_sum
-from simulator.robust.aggregation.rule import Context, Needs, rule
-from simulator.robust.arrays import Indices, Matrix, Vector, Vectors
+from simulator.robust.aggregation.rule import Context, Needs, Outcome, rule
+from simulator.robust.arrays import Matrix, Vector, Vectors
 
 
 def _caf_flops(n: int, d: int, *, f: int) -> float:
@@ -79,26 +79,6 @@ def _top_direction(points: Matrix, weights: Vector) -> tuple[float, Vector]:
     return float(values[-1]), np.asarray((centered @ axes[:, -1]) ** 2)
 
 
-def _dnc_inliers(
-    vectors: Vectors,
-    context: Context,
-    *,
-    f: int,
-    iterations: int = 1,
-    sample: int = 10_000,
-    filtered: float = 1.0,
-) -> Indices:
-    """Run the DnC outlier filter, and return the indices of the remaining vectors."""
-    n, d = vectors.shape
-    rng = context.draws('dnc')
-    kept = np.ones(n, dtype=bool)
-    for _ in range(iterations):
-        sampled = rng.choice(d, min(sample, d), replace=False, shuffle=False)
-        scores = _outlier_scores(vectors[:, np.sort(sampled)])
-        kept[np.argsort(scores, kind='stable')[n - _count_removed(f, filtered) :]] = False
-    return np.flatnonzero(kept)
-
-
 def _outlier_scores(vectors: Vectors) -> Vector:
     """Return the squared projections on the top right singular vector of the centered vectors."""
     centered = vectors - vectors.mean(axis=0, dtype=np.float64)
@@ -134,18 +114,17 @@ def _dnc_flops(n: int, d: int, *, iterations: int = 1, sample: int = 10_000, **_
     # Coordinates are sampled, and a Byzantine vector among the inliers may remain.
     promises=Promises(returns_unanimous=False),
     problems=_dnc_problems,
-    selects=_dnc_inliers,
     randomized=True,
 )
 def dnc(
     vectors: Vectors,
-    chosen: Indices,
+    context: Context,
     *,
     f: Annotated[int, Ge(0)],
     iterations: Annotated[int, Ge(1)] = 1,
     sample: Annotated[int, Ge(1)] = 10_000,
     filtered: Annotated[float, Gt(0)] = 1.0,
-) -> Vector:
+) -> Outcome:
     """Divide and conquer (DnC): drop spectral outliers, scored on a sample of the coordinates.
 
     Each iteration samples coordinates and removes the vectors with the largest projections on the
@@ -154,8 +133,6 @@ def dnc(
     Parameters
     ----------
     vectors : array, shape (n, d)
-    chosen : array of int
-        The rows that no iteration removed.
     f : int
         Number of Byzantine vectors to tolerate. Requires n >= 2f + 1.
     iterations : int
@@ -180,4 +157,13 @@ def dnc(
     >>> dnc(np.array([[1.0, 2.0], [1.0, 3.0], [1.0, 4.0], [9.0, -50.0]]), here, f=1)
     array([1., 3.])
     """
-    return average(vectors, chosen)
+    n, d = vectors.shape
+    rng = context.draws('dnc')
+    kept = np.ones(n, dtype=bool)
+    for _ in range(iterations):
+        sampled = rng.choice(d, min(sample, d), replace=False, shuffle=False)
+        scores = _outlier_scores(vectors[:, np.sort(sampled)])
+        outliers = np.argsort(scores, kind='stable')[n - _count_removed(f, filtered) :]
+        kept[outliers] = False
+    selected = np.flatnonzero(kept)
+    return Outcome(average(vectors, selected), selected)

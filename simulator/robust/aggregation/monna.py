@@ -12,14 +12,8 @@ from simulator.diagnostics.messages import too_few_vectors
 from simulator.registry import Promises
 from simulator.robust.aggregation.distances import distances_to
 from simulator.robust.aggregation.mean import average
-from simulator.robust.aggregation.rule import Needs, rule
-from simulator.robust.arrays import Indices, Vector, Vectors
-
-
-def _nearest(vectors: Vectors, *, f: int, trusted: int = 0) -> Indices:
-    distances = distances_to(vectors, vectors[trusted])
-    distances[trusted] = -1.0  # the trusted vector precedes its duplicates
-    return np.argsort(distances, kind='stable')[: len(vectors) - f]
+from simulator.robust.aggregation.rule import Needs, Outcome, rule
+from simulator.robust.arrays import Vectors
 
 
 def _trusted_exists(n: int, *, trusted: int = 0, **_: Any) -> Iterator[str]:
@@ -36,16 +30,11 @@ def _trusted_exists(n: int, *, trusted: int = 0, **_: Any) -> Iterator[str]:
     flops=lambda n, d, **_: float(4 * n * d),
     promises=Promises(permutation_invariant=False),
     problems=_trusted_exists,
-    selects=_nearest,
     steps_first=True,
 )
 def monna(
-    vectors: Vectors,
-    chosen: Indices,
-    *,
-    f: Annotated[int, Ge(0)],
-    trusted: Annotated[int, Ge(0)] = 0,
-) -> Vector:
+    vectors: Vectors, *, f: Annotated[int, Ge(0)], trusted: Annotated[int, Ge(0)] = 0
+) -> Outcome:
     """MoNNA: average the n - f vectors nearest to a trusted vector, including that vector.
 
     The rule is meant for a node that contributes a vector itself. It guarantees nothing if the
@@ -54,8 +43,6 @@ def monna(
     Parameters
     ----------
     vectors : array, shape (n, d)
-    chosen : array of int
-        The selected rows.
     f : int
         Number of Byzantine vectors to tolerate. Requires n >= 2f + 1.
     trusted : int
@@ -75,4 +62,7 @@ def monna(
     >>> monna(np.array([[1.0], [2.0], [99.0], [0.0]]), f=1)
     array([1.])
     """
-    return average(vectors, chosen)
+    distances = distances_to(vectors, vectors[trusted])
+    distances[trusted] = -1.0  # the trusted vector precedes its duplicates
+    selected = np.argsort(distances, kind='stable')[: len(vectors) - f]
+    return Outcome(average(vectors, selected), selected)

@@ -15,7 +15,7 @@ from numpy.typing import NDArray
 from simulator.robust.aggregation.costs import pair_flops
 from simulator.robust.aggregation.distances import coordinates
 from simulator.robust.aggregation.mean import average
-from simulator.robust.aggregation.rule import Needs, rule
+from simulator.robust.aggregation.rule import Needs, Outcome, rule
 from simulator.robust.arrays import Indices, Matrix, Vector, Vectors
 
 MAX_VECTORS = 64
@@ -104,10 +104,8 @@ def _largest_scatter(projections: Matrix, masks: NDArray[np.bool_]) -> Vector:
     return np.asarray(scatter.max(axis=0))
 
 
-@rule(
-    needs=Needs(2, 1), flops=_flops, problems=_size_problems, selects=_best_subset, fixed_flops=True
-)
-def smea(vectors: Vectors, chosen: Indices, *, f: Annotated[int, Ge(0)]) -> Vector:
+@rule(needs=Needs(2, 1), flops=_flops, problems=_size_problems, fixed_flops=True)
+def smea(vectors: Vectors, *, f: Annotated[int, Ge(0)]) -> Outcome:
     """SMEA: average the n - f vectors whose covariance has the smallest top eigenvalue.
 
     The search is exact and exponential in f. It accepts at most 64 vectors and 100,000 subsets:
@@ -129,4 +127,5 @@ def smea(vectors: Vectors, chosen: Indices, *, f: Annotated[int, Ge(0)]) -> Vect
     >>> smea(np.array([[1.0, 0.0], [2.0, 0.0], [3.0, 0.0], [2.0, 50.0]]), f=1)
     array([2., 0.])
     """
-    return average(vectors, chosen)
+    selected = _best_subset(vectors, f=f)
+    return Outcome(average(vectors, selected), selected)
