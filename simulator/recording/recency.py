@@ -2,15 +2,13 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterable, Iterator, Mapping
-from contextlib import suppress
+from collections.abc import Iterable, Mapping
 from datetime import UTC, datetime
 from pathlib import Path
 from typing import Any
 
-from simulator.diagnostics.errors import RunFolderError
 from simulator.recording.folder import note
-from simulator.results.traces import last_requested, read_manifest
+from simulator.results.traces import last_requested, read_manifests
 
 
 def mark_reused(folders: Iterable[Path]) -> None:
@@ -29,13 +27,6 @@ def mark_reused(folders: Iterable[Path]) -> None:
     for folder, manifest in read_manifests(reused if latest else ()):
         if latest.get(_key(folder, manifest), '') >= last_requested(manifest):
             note(folder, reused=datetime.now(UTC).isoformat(timespec='microseconds'))
-
-
-def read_manifests(folders: Iterable[Path]) -> Iterator[tuple[Path, dict[str, Any]]]:
-    """Yield each of the *folders* that holds a run, with its manifest."""
-    for folder in folders:
-        with suppress(RunFolderError):  # not a run
-            yield folder, read_manifest(folder)
 
 
 def _key(folder: Path, manifest: Mapping[str, Any]) -> str:

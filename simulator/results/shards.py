@@ -7,13 +7,12 @@ from __future__ import annotations
 
 import json
 from collections.abc import Iterator, Mapping, Sequence
-from contextlib import suppress
 from pathlib import Path
 from typing import Any, NamedTuple
 
 from simulator.diagnostics.errors import RunFolderError
 from simulator.diagnostics.notices import plural
-from simulator.results.traces import read_manifest
+from simulator.results.traces import read_manifests
 
 FOLDER = '.shards'
 _MAX_LISTED = 20  # shards that a message names
@@ -70,7 +69,7 @@ class ShardPlan(NamedTuple):
         """Yield the planned runs that have started, each with its folder and manifest."""
         by_order: dict[int, tuple[Path, Mapping[str, Any]]] = {}
         if any(run.id is None for run in self.runs):
-            stored = _read_manifests(
+            stored = read_manifests(
                 sorted(file.parent for file in self.home.glob('*/*/manifest.json'))
             )
             for folder, manifest in sorted(stored, key=lambda run: str(run[1].get('started'))):
@@ -78,7 +77,7 @@ class ShardPlan(NamedTuple):
                     by_order[manifest['order']] = (folder, manifest)
         for run in self.runs:
             if run.id is not None:
-                for folder, manifest in _read_manifests([self.home / run.variant / run.id]):
+                for folder, manifest in read_manifests([self.home / run.variant / run.id]):
                     yield run, folder, manifest
             elif run.order in by_order:
                 yield run, *by_order[run.order]
@@ -147,9 +146,3 @@ def missing_runs(folders: Sequence[Path]) -> list[str]:
     """Return one sentence per sharded scenario in *folders* whose runs have not all finished."""
     sentences = (plan.describe_missing(below) for plan, below in find_plans(folders))
     return list(filter(None, dict.fromkeys(sentences)))
-
-
-def _read_manifests(folders: Sequence[Path]) -> Iterator[tuple[Path, Mapping[str, Any]]]:
-    for folder in folders:
-        with suppress(RunFolderError):  # the run has not started
-            yield folder, read_manifest(folder)

@@ -9,7 +9,8 @@ from __future__ import annotations
 
 import json
 import re
-from collections.abc import Mapping
+from collections.abc import Iterable, Iterator, Mapping
+from contextlib import suppress
 from dataclasses import dataclass
 from functools import cache
 from pathlib import Path
@@ -434,6 +435,13 @@ def read_manifest(folder: Path) -> dict[str, Any]:
     manifest = _read_object(folder / 'manifest.json', 'This is not a run folder.')
     check_manifest(manifest, folder)
     return manifest
+
+
+def read_manifests(folders: Iterable[Path]) -> Iterator[tuple[Path, dict[str, Any]]]:
+    """Yield each of the *folders* that holds a run, with its manifest."""
+    for folder in folders:
+        with suppress(RunFolderError):  # not a run
+            yield folder, read_manifest(folder)
 
 
 def stored_format(file: Path) -> int | None:

@@ -15,11 +15,10 @@ from simulator.diagnostics.errors import DataError, RunFolderError
 from simulator.diagnostics.notices import warn
 from simulator.learning.data.files import archive, read
 from simulator.recording.frozen import find_frozen
-from simulator.recording.recency import read_manifests
 from simulator.results.folder_names import with_variant_folder
 from simulator.results.provenance import stale_data_error
 from simulator.results.shards import missing_runs
-from simulator.results.traces import last_requested, read_manifest
+from simulator.results.traces import last_requested, read_manifest, read_manifests
 from simulator.scenario.build.weights import SUFFIX, read_weights
 
 MODEL = 'model.npz'

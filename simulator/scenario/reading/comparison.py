@@ -74,7 +74,7 @@ def _read_settings(
         settings = _File.model_validate(file.plain()).compare.model_dump(exclude_none=True)
     except ValidationError as error:
         problems.extend(
-            _problem(
+            problem_at(
                 violation.message,
                 format_path(violation.place),
                 file.trail(tuple(violation.place))[-1],
@@ -92,7 +92,7 @@ def _read_settings(
         guess = closest(str(baseline), {name: name for name in names if name != baseline})
         advice = question(guess) or valid('baselines', dict.fromkeys(names))
         message = f'{baseline!r} is neither a variant nor a varied value.{advice}'
-        problems.append(_problem(message, 'compare.baseline', node.value['baseline']))
+        problems.append(problem_at(message, 'compare.baseline', node.value['baseline']))
     return settings
 
 
@@ -117,7 +117,7 @@ def misfits(by: str, node: Node | None, specs: Sequence[RunSpec]) -> Iterable[Pr
     elif all(lacking(by, spec.scenario) for spec in specs):
         message = f'requires {lacking(by, specs[0].scenario)}'
     if message:
-        yield _problem(f'`{by}` {message}', 'compare.by', node.value.get('by', node))
+        yield problem_at(f'`{by}` {message}', 'compare.by', node.value.get('by', node))
 
 
 def declared_metrics(specs: Sequence[RunSpec]) -> dict[str, str]:
@@ -185,5 +185,6 @@ def _name(value: Any) -> Any:
     return next(iter(value)) if isinstance(value, dict) and len(value) == 1 else value
 
 
-def _problem(message: str, path: str, node: Node) -> Problem:
+def problem_at(message: str, path: str, node: Node) -> Problem:
+    """Return a problem located at the key of *node*, or at its value if it has no key."""
     return Problem(message, path, *(node.key or node.mark))

@@ -12,7 +12,7 @@ from pydantic import BaseModel, ValidationError
 from simulator.diagnostics.errors import Problem
 from simulator.results.measures import MEASURES, target_of
 from simulator.scenario.document import Node
-from simulator.scenario.reading.comparison import lacking
+from simulator.scenario.reading.comparison import lacking, problem_at
 from simulator.scenario.reading.vary import Grid, check_duplicate_keys, listed_twice, overlaps
 from simulator.scenario.schema import Scenario, ScenarioFile
 from simulator.scenario.sections.search import FIGURES, Search, ends
@@ -76,7 +76,7 @@ class Tuning:
         keys = {*grid.axes, *(key for entry in grid.include for key in entry)}
         for key, axis in self.axes.items():
             if any(f'{standard_key(other)}.'.startswith(f'{standard_key(key)}.') for other in keys):
-                yield _problem(
+                yield problem_at(
                     'This key is also in `vary`. Remove it from one of the two sections.',
                     f'search.over.{key}',
                     axis,
@@ -108,7 +108,7 @@ class Tuning:
                 'This key belongs to a component that no variant uses. Remove it from '
                 '`search.over`.'
             )
-            yield _problem(message, f'search.over.{key}', self.axes[key])
+            yield problem_at(message, f'search.over.{key}', self.axes[key])
 
     def misfits(self, scenario: Scenario) -> Iterator[Problem]:
         """Yield an error if the scenario does not meet the hyperparameter search's requirements.
@@ -130,7 +130,7 @@ class Tuning:
         if requirement and requirement not in self._concerned:
             self._concerned.add(requirement)
             subject = f'`{metric}`' if metric else 'The search'
-            yield _problem(f'{subject} requires {requirement}', 'search.by', node)
+            yield problem_at(f'{subject} requires {requirement}', 'search.by', node)
 
 
 def read_tuning(node: Node | None, problems: list[Problem]) -> Tuning | None:
@@ -145,7 +145,7 @@ def read_tuning(node: Node | None, problems: list[Problem]) -> Tuning | None:
         search = _File.model_validate(file.plain()).search
     except ValidationError as error:
         problems.extend(
-            _problem(
+            problem_at(
                 violation.message, format_path(violation.place), _nearest(file, violation.place)
             )
             for violation in violations(error, Shape(ScenarioFile))
@@ -156,7 +156,7 @@ def read_tuning(node: Node | None, problems: list[Problem]) -> Tuning | None:
     for key, axis in tuning.axes.items():
         if key.partition('.')[0] in _FIXED:
             problems.append(
-                _problem(
+                problem_at(
                     'This key cannot be tuned. Remove it from `search.over`.',
                     f'search.over.{key}',
                     axis,
@@ -172,12 +172,8 @@ def _check_axis(path: str, axis: Any, node: Node) -> Iterator[Problem]:
     elif axis.options['low'] >= axis.options['high']:
         options = axis.options
         message = f'`low` must be less than `high`, found {options["low"]} and {options["high"]}.'
-        yield _problem(message, path, node)
+        yield problem_at(message, path, node)
 
 
 def _nearest(tree: Node, place: Sequence[str | int]) -> Node:
     return tree.trail(tuple(place))[-1]
-
-
-def _problem(message: str, path: str, node: Node) -> Problem:
-    return Problem(message, path, *(node.key or node.mark))
