@@ -112,8 +112,7 @@ def run_searches(specs: Sequence[RunSpec], do: Do) -> tuple[list[RunSpec], list[
     running = {group: _first_rung([specs[k] for k in members]) for group, members in groups.items()}
     while running:
         for group, trials in zip(running, _evaluate_rung(list(running.values()), do), strict=True):
-            search = _search(trials[0].spec)
-            promoted = _next_rung(search, trials)
+            promoted = _next_rung(trials)
             kept = {trial.number for trial in promoted or trials[:1]}
             log += [replace(trial, kept=trial.number in kept) for trial in trials]
             running[group] = promoted
@@ -182,7 +181,7 @@ def _first_rung(specs: Sequence[RunSpec]) -> list[Trial]:
     ]
 
 
-def _next_rung(search: Search, ranked: Sequence[Trial]) -> list[Trial]:
+def _next_rung(ranked: Sequence[Trial]) -> list[Trial]:
     """Return the trials that advance to the next rung, or none after the last rung."""
     shares, rung = _rungs(ranked[0].spec), ranked[0].rung + 1
     if rung == len(shares):

@@ -265,9 +265,8 @@ def trend(study: Study) -> Answer:
     elif is_ranked and test.too_few_seeds:
         qualifier = f'; {untested(test.contrast.seeds)}'
     elif is_ranked and test.contrast.drawn and not test.contrast.equal:
-        qualifier = ('' if test.significant else '; the change is not significant') + format_test(
-            test
-        )
+        qualifier = '' if test.significant else '; the change is not significant'
+        qualifier += format_test(test)
     result = say('{} went from {} to {}{}.', metric, value(first), value(last), qualifier)
     is_inside = is_ranked and worst not in (first, last)
     other = say('In between, it was {}.', value(worst)) if is_inside else Markup('')

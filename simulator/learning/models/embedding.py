@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 from functools import lru_cache
-from math import sqrt
 from typing import Any
 
 import numpy as np
@@ -115,11 +114,6 @@ def sinusoid_table(steps: int, width: int) -> Floats:
     angles = np.arange(steps)[:, None] / 10000 ** (2 * wave / width)
     table: Floats = np.where(np.arange(width) % 2, np.cos(angles), np.sin(angles))
     return table
-
-
-def initial_deviation(width: int) -> float:
-    """Return the initial standard deviation that gives embeddings an expected norm of 1."""
-    return 1 / sqrt(width)
 
 
 def _table_indices(samples: Floats, tokens: int) -> NDArray[np.integer[Any]]:

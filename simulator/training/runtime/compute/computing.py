@@ -162,7 +162,7 @@ class LocalTraining:
         """
         _check_model(method, model)
         steps = self._steps(node, request)
-        optimizer, extras = self._optimizer(node, model, request)
+        optimizer, extras = self._optimizer(model, request)
         if node.byzantine and (skipped := self._rushed_result(node, method, model)):
             return skipped
         part = steps / request.round_steps if steps and request.round_steps else 1.0
@@ -240,7 +240,7 @@ class LocalTraining:
         return 0
 
     def _optimizer(
-        self, node: NodeState, model: Vector, request: TrainingRequest
+        self, model: Vector, request: TrainingRequest
     ) -> tuple[Optimizer, Sequence[Any]]:
         """Return the optimizer for a training request, and the additional inputs it requires."""
         optimizer = self._experiment.optimizer

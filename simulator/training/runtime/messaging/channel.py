@@ -38,7 +38,6 @@ from simulator.training.usage import Usage
 
 OPTION = {'worker': 'compression', 'server': 'compression_down'}
 ONLY_ROUNDS = 0.999  # contraction parameter above which a dense compressor counts as a cast
-LOW_RANK = ('powersgd', 'low_rank')
 
 
 class Packed(NamedTuple):
