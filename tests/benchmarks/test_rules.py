@@ -98,11 +98,10 @@ def test_speed_of_coordinate_wise_rules(benchmark, vectors, rule):
 
 
 @pytest.mark.parametrize('d', [2, D])
-def test_brute_takes_less_than_ten_seconds(benchmark, vectors, d):
+def test_speed_of_brute(benchmark, vectors, d):
     benchmark.pedantic(brute, (vectors[:, :d],), {'f': F}, rounds=3)
-    seconds = benchmark.stats['max']
-    sys.stdout.write(f'\nbrute, d = {d}: {seconds:.3f} s (at most 10)\n')
-    assert seconds < 10
+    ratio = times(lambda: brute(vectors[:, :d], f=F), lambda: pairs(vectors))
+    report(benchmark, f'brute, d = {d}', ratio, 10)
 
 
 def test_speed_of_the_geometric_median(benchmark, vectors):

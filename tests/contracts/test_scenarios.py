@@ -1,17 +1,21 @@
-"""Every shipped scenario: it asks a question, is short, is right, and its first run begins well."""
+"""Every shipped scenario: it is short, asks a question, gets a report, and is reproducible."""
 
+import json
 import re
+from dataclasses import replace
 from importlib.util import find_spec
 from pathlib import Path
 
+import numpy as np
 import pytest
 
-from simulator.recording import Identity, RunFolder
 from simulator.registry.plugins import use_plugins
 from simulator.results.checksums import checksums
 from simulator.runner import execute
 from simulator.scenario import RunSpec, load, load_text
+from simulator.sweep import sweep
 from simulator.sweep.plan import plan
+from tests.analysis.report.test_nonsense import check_report
 from tests.simulator.learning.tiny_pretrained import save_models
 
 DOWNLOADED_MODEL = 'name: distilbert/distilgpt2'
@@ -29,13 +33,7 @@ def own(file):
     return [path for path in (file.with_suffix('.py'),) if path.exists()]
 
 
-CASES = [
-    pytest.param(file, marks=pytest.mark.slow if file.parent.name == 'torch' else ())
-    for file in FILES
-]
-
-
-@pytest.fixture(params=CASES, ids=lambda file: str(file.relative_to(SCENARIOS)))
+@pytest.fixture(params=FILES, ids=lambda file: str(file.relative_to(SCENARIOS)))
 def file(request, tmp_path_factory):
     """A shipped scenario. A tiny local model replaces the one that it would download."""
     text = request.param.read_text()
@@ -54,37 +52,58 @@ def test_names_are_unique():
 
 
 @pytest.mark.slow
-def test_a_scenario_is_short_asks_a_question_and_reruns_to_the_same_bytes(file, tmp_path):
-    """The assertions share one test, because loading and running a scenario is expensive."""
+def test_a_scenario_asks_a_question_gets_a_headline_and_reruns_to_the_same_bytes(file, tmp_path):
+    """The assertions share one test, because loading and running a scenario is expensive.
+
+    The runs are cut short, so the headline need not give the right answer.
+    """
     lines = file.read_text().splitlines()
     assert lines[0].startswith('# ') and lines[1].startswith('#')
     assert len(lines) <= 50
     with use_plugins(own(file)) as plugins:
-        spec, *_ = load(file, seed=1)  # other seeds are checked when they run
-        assert '?' in spec.scenario.question
+        specs = select_runs(file)
+        assert '?' in specs[0].scenario.question
 
         # The resolved scenario is valid, and identifies the same run.
-        [job] = plan([spec], Path('runs'), plugins)
+        [job] = plan(specs[:1], Path('runs'), plugins)
         [again] = plan(load_text(job.identity.resolved), Path('runs'), plugins)
         assert again.identity.id == job.identity.id
 
-        _two_rounds(spec, tmp_path / 'first')
-        [stored] = load(tmp_path / 'first' / 'run' / 'scenario.yaml')
-        _two_rounds(stored, tmp_path / 'second')
-    first, second = (checksums(tmp_path / name / 'run') for name in ('first', 'second'))
-    del first['summary.json'], second['summary.json']  # it holds the wall time
-    assert first == second
+        first = run_all(map(shorten, specs), tmp_path / 'runs', plugins)
+        second = run_all(load(first / 'scenario.yaml'), tmp_path / 'again', plugins)
+    assert check_report(tmp_path / 'runs')
 
-
-def _two_rounds(spec, tmp_path):
-    timeless = spec.scenario.training.properties.timeless
-    if timeless:
-        few = {'training': {'resilience': {**spec.resolved['training']['resilience'], 'draws': 2}}}
-        spec = RunSpec.of({**spec.resolved, **few})
-    elif spec.scenario.learning is not None:
-        spec = RunSpec.of({**spec.resolved, 'stop': {'rounds': 2}})
-    identity = Identity('0' * 12, spec.scenario.name, 'base', {}, spec.seed, spec.yaml)
-    with RunFolder(tmp_path / 'run').writing(identity) as run:
-        summary = run.finish(execute(spec, tmp_path / 'run'))
-    assert (summary['simulated_seconds'] > 0) is not timeless
+    summary = json.loads((first / 'summary.json').read_text())
+    assert (summary['simulated_seconds'] > 0) is not specs[0].scenario.training.properties.timeless
     assert summary['rounds'] >= 1
+    ignored = {'summary.json': None}  # it holds the wall time
+    assert checksums(first) | ignored == checksums(second) | ignored
+
+
+def select_runs(file):
+    """Return two seeds of up to twelve of a scenario's variants and conditions.
+
+    Return only the first run if the scenario needs PyTorch, or the results of another scenario.
+    """
+    if file.parent.name == 'torch' or re.search(r'(teacher|start): \.\./', file.read_text()):
+        return load(file, seed=1)[:1]
+    specs = load(file, sets=['vary.seed=[1, 2]'])
+    cells = list(dict.fromkeys((spec.variant, str(spec.cell)) for spec in specs))
+    kept = {cells[k] for k in np.linspace(0, len(cells) - 1, 12).round().astype(int)}
+    return [spec for spec in specs if (spec.variant, str(spec.cell)) in kept]
+
+
+def shorten(spec):
+    """Limit a run to two rounds, or to two draws."""
+    limit = {'stop': {'rounds': 2}} if spec.scenario.learning else {}
+    if resilience := spec.resolved['training'].get('resilience'):
+        limit = {'training': {'resilience': {**resilience, 'draws': 2}}}
+    short = RunSpec.of({**spec.resolved, **limit}, spec.variant, spec.vary)
+    return replace(short, compare=spec.compare)
+
+
+def run_all(specs, folder, plugins):
+    """Run *specs*, and return the folder of the first."""
+    jobs = plan(list(specs), folder, plugins)
+    sweep(jobs, execute)
+    return jobs[0].folder

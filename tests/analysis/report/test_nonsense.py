@@ -1,10 +1,9 @@
-"""No report says nonsense: random small studies, and every shipped scenario."""
+"""The reports of random small studies contain no nonsense."""
 
 from __future__ import annotations
 
 import json
 import re
-from dataclasses import replace
 from pathlib import Path
 
 import numpy as np
@@ -31,7 +30,6 @@ KEYS = {
     'training.all_reduce.algorithm': ['ring', 'tree'],
     'learning.partition': ['iid', 'shards'],
 }
-SCENARIOS = Path(__file__).parents[3] / 'scenarios'
 
 
 def check_report(folder: Path) -> list:
@@ -96,52 +94,7 @@ def random_study(rng, make, folder: Path) -> Path:
 
 
 @pytest.mark.slow
-@pytest.mark.parametrize(
-    'number', [pytest.param(k, marks=[pytest.mark.slow] * (k >= 60)) for k in range(200)]
-)
+@pytest.mark.parametrize('number', range(200))
 def test_random_studies_give_consistent_reports(make, tmp_path, number):
     folder = random_study(np.random.default_rng(number), make, tmp_path / 'runs')
     assert len(check_report(folder)) <= 2
-
-
-# those that do not begin with the model of another, nor need torch
-ALONE = [
-    file
-    for file in sorted(SCENARIOS.rglob('*.yaml'))
-    if not re.search(r'(teacher|start): \.\./', file.read_text()) and file.parent.name != 'torch'
-]
-
-
-@pytest.mark.slow
-@pytest.mark.parametrize('file', ALONE, ids=lambda file: str(file.relative_to(SCENARIOS)))
-def test_each_shipped_scenario_has_a_headline(file, tmp_path):
-    """The runs are cut short, so the headline need not give the right answer."""
-    assert check_report(short_runs(file, tmp_path))
-
-
-def short_runs(file: Path, folder: Path) -> Path:
-    """Do two short runs of each variant and condition, few conditions of many."""
-    from simulator.registry.plugins import use_plugins
-    from simulator.runner import execute
-    from simulator.scenario import RunSpec
-    from simulator.scenario import load as read
-    from simulator.sweep import sweep
-    from simulator.sweep.plan import plan
-
-    own = [path for path in (file.with_suffix('.py'),) if path.exists()]
-    with use_plugins(own) as plugins:
-        specs = read(file, sets=['vary.seed=[1, 2]'])
-        cells = list(dict.fromkeys((spec.variant, str(spec.cell)) for spec in specs))
-        kept = {cells[k] for k in np.linspace(0, len(cells) - 1, 12).round().astype(int)}
-        short = []
-        for spec in specs:
-            if (spec.variant, str(spec.cell)) not in kept:
-                continue
-            few = {'stop': {'rounds': 2}} if spec.scenario.learning else {}
-            if 'resilience' in spec.resolved['training']:
-                study = {**spec.resolved['training']['resilience'], 'draws': 2}
-                few = {'training': {'resilience': study}}
-            made = RunSpec.of({**spec.resolved, **few}, spec.variant, spec.vary)
-            short.append(replace(made, compare=spec.compare))
-        sweep(plan(short, folder / 'runs', plugins), execute)
-    return folder / 'runs'

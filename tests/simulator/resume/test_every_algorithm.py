@@ -22,7 +22,6 @@ ROUNDS = 10
 SEEDS = range(3)
 SPLIT = {'pipeline', 'tensor_parallel', *NOT_TESTED}  # they do not train through the lazy graph
 RESUMABLE = [name for name in SUBJECTS if name not in SPLIT]
-FAST = np.random.default_rng(0).choice(RESUMABLE, 2, replace=False).tolist()
 
 
 def scenario_of(name, seed, folder, rng):
@@ -43,15 +42,9 @@ def scenario_of(name, seed, folder, rng):
             return scenario
 
 
-def cases():
-    for name in RESUMABLE:
-        for seed in SEEDS:
-            is_fast = name in FAST and seed == 1
-            yield pytest.param(name, seed, marks=() if is_fast else pytest.mark.slow)
-
-
 @pytest.mark.slow
-@pytest.mark.parametrize(('name', 'seed'), [*cases()])
+@pytest.mark.parametrize('seed', SEEDS)
+@pytest.mark.parametrize('name', RESUMABLE)
 def test_interrupted_and_extended_runs_equal_uninterrupted_ones(name, seed, tmp_path):
     rng = np.random.default_rng([crc32(name.encode()), seed])
     scenario = scenario_of(name, seed, tmp_path, rng)
