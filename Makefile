@@ -21,20 +21,21 @@ demo: $(RUNS)
 # Run the single-threaded checks two at a time, then the fast tier on all cores.
 test: $(READY)
 	@$(MAKE) --no-print-directory --jobs=2 --output-sync=target lint .doctest
-	$(PYTEST) -m 'not (slow or torch or trackers)' tests
+	$(PYTEST) -m fast $$(grep '^tests' tests/fast_tier.txt)
 
 lint: .mypy .ruff .imports
 
-# part=3/8 runs one of eight parts. only=tests/docs selects files or folders.
+# Run every case that `test` and `test-torch` leave out. only=tests/docs selects files or folders.
 test-slow: .kernel $(VENV)/.ready-docs $(VENV)/.ready-torch $(VENV)/.ready-trackers
-	$(PYTEST) -m '(slow or trackers) and not torch' $(if $(part),--part $(part)) $(or $(only),tests)
+	$(PYTEST) -m 'not (fast or torch)' $(or $(only),tests)
 
 test-torch: .kernel $(VENV)/.ready-torch
 	$(PYTEST) -m torch $(or $(only),$$(grep -rl --include='*.py' 'mark\.torch' tests))
 
-# Test every algorithm with every pair of features. only='^optimum/scaffold/' selects cells.
+# Test every algorithm with every pair of features. only='^optimum/scaffold/' selects cells,
+# and features=1 leaves out the pairs.
 test-combinations: .kernel
-	$(BIN)/python -m tests.combinations --jobs 0 '$(only)'
+	$(BIN)/python -m tests.combinations --jobs 0 --features $(or $(features),2) '$(only)'
 
 # Run every test, and then the network kernel's tests again with bounds checking.
 test-all: test test-torch test-slow test-combinations

@@ -55,6 +55,17 @@ def import_renamed_packages(session):
                 import_module(module)
 
 
+@pytest.hookimpl(tryfirst=True)
+def pytest_collection_modifyitems(items):
+    """Mark the cases of the fast tier, before `-m` selects cases."""
+    lines = Path(__file__).with_name('fast_tier.txt').read_text().splitlines()
+    listed = tuple(line for line in lines if line.startswith('tests'))
+    for item in items:
+        markers = {marker.name for marker in item.iter_markers()}
+        if item.nodeid.startswith(listed) and not markers & {'slow', 'torch', 'trackers'}:
+            item.add_marker('fast')
+
+
 @pytest.fixture(scope='session')
 def dependency_folders():
     """Return the folders of installed libraries, without the checkout itself."""
