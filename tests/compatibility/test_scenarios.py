@@ -64,10 +64,11 @@ def shipped_program(file):
 
 @pytest.mark.slow
 def test_shipped_scenarios_of_a_release_pass_all_checks(release):
-    """A scenario that a later release ships unchanged is checked with that release."""
+    """A scenario that a later release or today's tree ships unchanged is checked there."""
     files = sorted((release / 'scenarios').rglob('*.yaml'))
     assert len(files) > 50
     later = [release.with_name(name) for name in RELEASES[RELEASES.index(release.name) + 1 :]]
+    later.append(home().parent)
     for file in files:
         successors = (shipped_program(folder / file.relative_to(release)) for folder in later)
         if file.parent.name != 'torch' and shipped_program(file) not in successors:
