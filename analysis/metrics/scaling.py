@@ -16,6 +16,7 @@ from analysis.metrics.curves import simulated_seconds
 from analysis.statistics import contrast, estimate
 
 _SERVING: Final = ('', 'server')
+_COUNTED_IN_SAMPLES: Final = ('bert_base', 'bert_large')  # as their published throughputs are
 
 
 @once
@@ -51,9 +52,9 @@ def simulated_model(run: Run) -> tuple[str, Mapping[str, Any]] | None:
 
 @once
 def tokens_per_sample(run: Run) -> int:
-    """Return the number of tokens per sample, or 0 if the run has no sequence length."""
+    """Return the number of tokens per sample, or 0 if throughput is not counted in tokens."""
     if simulated := simulated_model(run):
-        options = simulated[1]
+        options = {} if simulated[0] in _COUNTED_IN_SAMPLES else simulated[1]
         return int(options.get('seq_length') or options.get('sequence') or 0)
     data = (run.scenario.get('learning') or {}).get('data')
     text = (data.get('text') if isinstance(data, Mapping) else None) or {}

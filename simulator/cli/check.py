@@ -145,7 +145,8 @@ def _describe_run(spec: RunSpec) -> dict[str, Any]:
     timeless = scenario.training.properties.timeless
     shown = None if scenario.timing_only else learning
     # With `parallelism`, show the links and devices as they are, GPU by GPU.
-    world = setup.cluster._replace(network=setup.hardware.network, devices=setup.hardware.devices)
+    hardware = setup.model_hardware
+    world = setup.cluster._replace(network=hardware.network, devices=hardware.devices)
     return {
         'variant': spec.variant,
         'vary': dict(spec.vary),

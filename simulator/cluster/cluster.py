@@ -48,6 +48,11 @@ class Devices:
         The kind of each device, such as ``'gpu'``, or an empty string if it has none.
     profile : DeviceProfile, optional
         The fitted constants of the preset or profile in `cluster.device`.
+    vector_speed : array, shape (hosts,), optional
+        The FLOP/s of work other than the model's passes, such as compression and aggregation, if
+        `speed` is specific to the model.
+    measured : array of bool, shape (hosts,), optional
+        The devices whose `speed` comes from a measured training step.
     """
 
     speed: Floats
@@ -55,6 +60,8 @@ class Devices:
     memory: Floats
     kinds: tuple[str, ...] = ()
     profile: DeviceProfile | None = None
+    vector_speed: Floats | None = None
+    measured: NDArray[np.bool_] | None = None
 
 
 @dataclass(frozen=True)

@@ -1,7 +1,6 @@
 """Option values that reproduce the behavior of 0.4.0, which stored its runs in format 4.
 
 Add a line when you add an option or change a default. It also applies to runs in earlier formats.
-Such a change alters the stored scenario, so the first line also raises `FORMAT` to 5.
 
 A key is ``section.option`` or ``category:component.option``; ``a|b`` lists several components.
 The value is the one that gives the old behavior, written as in a resolved scenario (``'0 B'``,
@@ -18,4 +17,10 @@ from typing import Any
 
 __all__ = ['OLD_BEHAVIOR']
 
-OLD_BEHAVIOR: dict[str, Any] = {}
+OLD_BEHAVIOR: dict[str, Any] = {
+    'cluster.device.samples_per_second': None,
+    'cluster.device.step_time': None,
+    'cluster.overrides.devices.samples_per_second': None,
+    'cluster.overrides.devices.step_time': None,
+    'profiles:bert_base|bert_large.seq_length': 512,
+}

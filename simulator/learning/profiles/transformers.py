@@ -23,6 +23,8 @@ Small = Annotated[int, Gt(0), Le(100_000)]
 Count = Annotated[int, Ge(0), Le(100_000)]
 Latent = dict[Literal['q_rank', 'kv_rank', 'rope_dim'], Count]
 
+BERT_POSITIONS = 512
+
 
 @accepts_aliases
 def transformer(
@@ -268,21 +270,28 @@ llama3_405b = _llama3('405 billion', 126, 16_384, 128, 53_248)
 
 
 def _bert(name: str, width: int, blocks: int) -> Callable[..., Profile]:
-    def entry(*, precision: Precision = 'float32', lora: Adapters | None = None) -> Profile:
-        tokens, heads = 512, width // 64
+    def entry(
+        *,
+        seq_length: Annotated[int, Gt(0), Le(BERT_POSITIONS)] = BERT_POSITIONS,
+        precision: Precision = 'float32',
+        lora: Adapters | None = None,
+    ) -> Profile:
+        tokens, heads = seq_length, width // 64
         shape = Shape(width, heads, heads, 4 * width, tokens, biased=True)
         numbers = tokens * width
         words = Operator('embedding', ((30_522, width),), rows=30_522, outputs=numbers)
-        positions = Operator('whole', ((tokens, width), (2, width)))  # and segments
+        positions = Operator('whole', ((BERT_POSITIONS, width), (2, width)))  # and segments
         first = LayerProfile('embeddings', (words, positions, shape.norm()), numbers)
         pooler = LayerProfile('pooler', (shape.linear(width, width),), numbers)
         profile = Profile((first, *shape.blocks(blocks), pooler), tokens, precision)
         return with_adapters(profile, lora)
 
-    entry.__doc__ = f"""{name}: {blocks} encoder blocks and a pooler, with 512 tokens per sample.
+    entry.__doc__ = f"""{name}: {blocks} encoder blocks and a pooler.
 
     Parameters
     ----------
+    seq_length : int
+        Number of tokens per sample. It does not change the number of parameters.
     precision : {{'float32', 'bfloat16', 'float16'}}
         Precision of parameters, gradients and activations.
     lora : mapping, optional

@@ -25,6 +25,7 @@ from simulator.scenario.build.cluster import (
 from simulator.scenario.build.deployment import deployment_of, plan_of, site_size
 from simulator.scenario.build.learning import build_model, load_and_partition, load_dataset
 from simulator.scenario.build.run_info import describe_run
+from simulator.scenario.build.speeds import measured_sections, with_measured_speeds
 from simulator.scenario.schema import Scenario
 from simulator.seeds import Seeds
 from simulator.training import RunInfo
@@ -91,9 +92,18 @@ class RunSetup:
         return self._builder.setup
 
     @cached_property
+    def model_hardware(self) -> ClusterSetup:
+        """`hardware` with the speeds at which its devices train the model of this run."""
+        cluster, learning = self.scenario.cluster, self.scenario.learning
+        if learning is None or not any(measured_sections(cluster)):
+            return self.hardware
+        devices = with_measured_speeds(self.hardware, cluster, learning, self.model)
+        return self.hardware._replace(devices=devices)
+
+    @cached_property
     def cluster(self) -> ClusterSetup:
         """The cluster as the algorithm sees it: with `parallelism`, a group of GPUs is a worker."""
-        return group_gpus(self.scenario, self.hardware)
+        return group_gpus(self.scenario, self.model_hardware)
 
     @cached_property
     def graph(self) -> nx.Graph[int]:

@@ -5,8 +5,9 @@ from __future__ import annotations
 from collections.abc import Iterator, Mapping
 from dataclasses import replace
 from math import isclose
-from typing import Annotated, Any, ClassVar
+from typing import Annotated, Any, ClassVar, Self
 
+from annotated_types import Ge, Le
 from pydantic import AfterValidator, GetJsonSchemaHandler, WithJsonSchema, model_validator
 from pydantic_core import CoreSchema
 
@@ -24,7 +25,7 @@ from simulator.diagnostics.errors import ScenarioError
 from simulator.scenario.sections.base import Section
 from simulator.scenario.sections.profile_file import read_profile
 from simulator.signatures import Choice
-from simulator.units import FlopsPerSecond, InputFile, format_quantity
+from simulator.units import FlopsPerSecond, InputFile, Seconds, format_quantity
 
 
 def _known_preset(written: str) -> str:
@@ -50,6 +51,29 @@ class WithPreset(Section):
 
     preset: Annotated[str, AfterValidator(_known_preset), WithJsonSchema(_NAMES)] | None = None
     """Named device, such as A100 or H100, that supplies the speed and the memory."""
+    samples_per_second: Annotated[float, Ge(1e-6), Le(1e12)] | None = None
+    """Training throughput measured on one device alone, such as images per second.
+
+    It sets the time of the forward and backward passes, and is more accurate than a preset.
+    """
+    step_time: Annotated[Seconds, Ge(1e-9), Le(1e9)] | None = None
+    """Time of one training step at `learning.batch_size`, measured on one device alone.
+
+    It is an alternative to `samples_per_second`.
+    """
+
+    @model_validator(mode='after')
+    def _check_one_measurement(self) -> Self:
+        if self.samples_per_second is not None and self.step_time is not None:
+            raise ValueError(
+                '`samples_per_second` and `step_time` cannot both be set. Remove one of them.'
+            )
+        return self
+
+    @property
+    def is_measured(self) -> bool:
+        """Whether the section states a measured training step."""
+        return self.samples_per_second is not None or self.step_time is not None
 
     @model_validator(mode='before')
     @classmethod
@@ -153,6 +177,8 @@ class Device(WithPreset):
             if self.preset and has_plan:
                 assumed = '' if self.stack else ' assumed (set `cluster.device.stack`)'
                 source = f'stack {profile.stack}{assumed}, {source}'
+            elif self.is_measured:
+                source = 'with the measured speed for training steps'
             elif self.preset:
                 precision = 'float32' if self._has_float32_speed() else 'half-precision'
                 source = (
@@ -164,7 +190,7 @@ class Device(WithPreset):
         else:
             return
         values = []
-        if not isinstance(self.speed, Choice):
+        if not isinstance(self.speed, Choice) and not self.is_measured:
             values.append(f'{format_quantity(self.speed, FlopsPerSecond, 3)} sustained')
         if isinstance(self.memory, float):
             values.append(f'{self.memory / 2**30:.3g} GiB of memory')

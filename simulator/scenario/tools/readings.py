@@ -195,6 +195,7 @@ class _Sources:
         self._cluster = cluster
         self._graph = world.graph
         self._network = world.network
+        self._measured = world.devices.measured
         self._written = written
 
     def of_links(self, name: str, ignored: Sequence[int] | NDArray[np.int64] = ()) -> list[str]:
@@ -232,6 +233,8 @@ class _Sources:
             if 'speed' in override.model_fields_set:
                 label = self._override(('devices', key, 'speed'), override.preset)
                 labels[nodes_named(key, hosts)] = label
+        if self._measured is not None:
+            labels[self._measured] = 'measured step'
         return list(labels)
 
     def _general(self, key: Key, supplier: str) -> str:

@@ -52,6 +52,10 @@ from simulator.scenario.checks.errors.batches import check_random_batches
 from simulator.scenario.checks.errors.checkpoint import check_checkpoint
 from simulator.scenario.checks.errors.lora import check_lora
 from simulator.scenario.checks.errors.lower_bounds import limit_errors
+from simulator.scenario.checks.errors.measured_step import (
+    check_measured_model,
+    check_measured_steps,
+)
 from simulator.scenario.checks.errors.modules import check_module
 from simulator.scenario.checks.errors.parallelism import check_plan, check_requirements
 from simulator.scenario.checks.errors.rules import check_rule_inputs
@@ -91,7 +95,7 @@ def check(scenario: Scenario, *, memory: float | None = None) -> Iterator[Violat
     yield from _check_sections(scenario)
     yield from check_checkpoint(scenario)
     yield from check_transport(scenario.cluster)
-    if errors := list(_check_simulated_model(scenario.learning)):
+    if errors := [*_check_simulated_model(scenario.learning), *check_measured_steps(scenario)]:
         yield from errors
         return
     setup = yield from _check_cluster(scenario)
@@ -100,10 +104,13 @@ def check(scenario: Scenario, *, memory: float | None = None) -> Iterator[Violat
     learning = None
     if scenario.learning is not None:
         learning = yield from _check_learning(setup, scenario.learning)
-        yield from _check_max_norm(scenario, setup.cluster)
+        yield from _check_max_norm(scenario, setup.graph)
         yield from check_rule_inputs(scenario.training, scenario.learning, scenario.stop)
         yield from _check_clipping(scenario.training, scenario.learning)
         yield from _check_full_gradient(scenario, learning)
+    if learning is not None and (errors := list(check_measured_model(scenario, learning.model))):
+        yield from errors
+        return
     data = learning.data if learning else None
     yield from check_adversary(scenario, setup.graph, Seeds(scenario.seed), data)
     if learning is not None or not scenario.training.properties.learns:
@@ -420,7 +427,7 @@ def _check_held_out(
         yield from _try_build(place, lambda: split(section.client_test_fraction))
 
 
-def _check_max_norm(scenario: Scenario, world: ClusterSetup) -> Iterator[Violation]:
+def _check_max_norm(scenario: Scenario, graph: nx.Graph[int]) -> Iterator[Violation]:
     """Reject a max-norm constraint if the model is sharded across servers.
 
     A server that holds only one shard cannot compute the norm of a neuron's incoming weights.
@@ -430,7 +437,7 @@ def _check_max_norm(scenario: Scenario, world: ClusterSetup) -> Iterator[Violati
         return
     if not scenario.training.properties.sharded:
         return
-    servers = sum(data.get('role') == 'server' for _, data in world.graph.nodes(data=True))
+    servers = sum(data.get('role') == 'server' for _, data in graph.nodes(data=True))
     shards = options['shards'] or servers
     steps = options.get(scenario.training.properties.steps_option or 'local_steps', 1)
     if shards > 1 and steps == 1 and options.get('local_growth', 1) == 1:

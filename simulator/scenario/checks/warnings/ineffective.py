@@ -116,17 +116,19 @@ def _device_keys(scenario: Scenario, key: str) -> Iterator[str]:
 def _shadowed_by_topology(scenario: Scenario, graph: nx.Graph[int]) -> Iterator[str]:
     """Yield a warning for each device setting that the topology overrides on every worker."""
     cluster = scenario.cluster
-    for key in ('speed', 'memory'):
+    for key in ('speed', 'samples_per_second', 'step_time', 'memory'):
         # With `parallelism`, the memory also sets the capacity that plans are checked against.
         if not _is_set(cluster.device, key) or (key == 'memory' and scenario.parallelism):
             continue
-        roles = {data.get('role') for _, data in graph.nodes(data=True) if key not in data}
+        quantity = 'memory' if key == 'memory' else 'speed'
+        roles = {data.get('role') for _, data in graph.nodes(data=True) if quantity not in data}
         if roles.isdisjoint({'worker', 'gpu'}):
-            effect = 'applies only to the servers' if 'server' in roles else 'has no effect'
+            has_servers = 'server' in roles and key == quantity
+            effect = 'applies only to the servers' if has_servers else 'has no effect'
             yield (
                 f'`cluster.device.{key}` {effect} because the topology {cluster.topology.name} '
-                f'sets the {key} of every worker. Use `cluster.overrides.devices` to set the '
-                f'{key} of specific devices.'
+                f'sets the {quantity} of every worker. Use `cluster.overrides.devices` to set the '
+                f'{quantity} of specific devices.'
             )
 
 
@@ -149,6 +151,13 @@ def _devices(scenario: Scenario) -> Iterator[Finding]:
             reasons.pop('profile', None)
     if cluster.device.nvls_tree and (profile is None or profile.switch_tree_gain <= 1):
         yield 'cluster.device.nvls_tree', 'it requires the preset or profile of an H100 or later'
+    device = cluster.device
+    if device.is_measured and _is_set(device, 'speed') and not device.is_supplied('speed'):
+        warn(
+            '`cluster.device.speed` has no effect on training steps, which take their measured '
+            'time. It applies only to compression and aggregation.',
+            kind='no_effect',
+        )
     if (reason := reasons.pop('stragglers', '')) and _is_set(cluster, 'stragglers'):
         yield 'cluster.stragglers', reason
     for key, reason in reasons.items():

@@ -126,7 +126,8 @@ def _partial_size(info: RunInfo) -> Iterator[str]:
     large = info.scale.large
     if large is None:
         return
-    if large.flops is None:
+    measured = info.devices.measured if info.devices else None
+    if large.flops is None and (measured is None or not measured[info.hosts].all()):
         yield Diagnostic(
             '`learning.simulate_as` has no `flops`, so compute times are those of the small '
             'trained model. Add `flops`, the forward FLOPs per sample.',

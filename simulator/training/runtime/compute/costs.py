@@ -44,6 +44,9 @@ class ComputeCosts:
         self._passes = gradient_passes(experiment)
         fraction = self._passes / PASSES_PER_GRADIENT
         self._gradient_flops = [flops * fraction for flops in experiment.gradient_flops]
+        devices = self._cluster.devices
+        speeds = devices.speed if devices.vector_speed is None else devices.vector_speed
+        self._vector_speeds = np.asarray(speeds, float).data
         self._slowest: dict[int, float] = {}
 
     def run_steps(self, node: NodeState, work: Work, steps: int, samples: int | None) -> None:
@@ -109,8 +112,8 @@ class ComputeCosts:
 
     def forward_passes(self, node: NodeState, samples: int, name: str, result: Any) -> Work:
         """Simulate forward passes over the given number of *samples* on the node's device."""
-        flops = self._forward_flops(samples) / self._experiment.scale.parameters
-        return self.vector_operations(node, flops, name, 'compute', result)
+        seconds = self._forward_flops(samples) / self._cluster.speeds[node.device]
+        return self._start(node, seconds, name, 'compute', result)
 
     def vector_operations(
         self, node: NodeState, flops: float, name: str, activity: str, result: Any = None
@@ -119,12 +122,16 @@ class ComputeCosts:
 
         *flops* is scaled to the size of the simulated model.
         """
-        if not flops and activity == 'compute':
+        seconds = flops * self._experiment.scale.parameters / self._vector_speeds[node.device]
+        return self._start(node, seconds, name, activity, result)
+
+    def _start(
+        self, node: NodeState, seconds: float, name: str, activity: str, result: Any
+    ) -> Work:
+        if not seconds and activity == 'compute':
             return finished_work(name, result)
         work = Work(name, result)
-        cluster = self._cluster
-        seconds = flops * self._experiment.scale.parameters / cluster.speeds[node.device]
-        cluster.work(node.device, seconds, name, activity, node.round, work)
+        self._cluster.work(node.device, seconds, name, activity, node.round, work)
         return work
 
     def _forward_flops(self, samples: int) -> float:
