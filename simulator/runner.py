@@ -43,6 +43,7 @@ from simulator.signatures.calls import collect_result_warnings
 from simulator.training import Experiment
 from simulator.training.diagnosis.convergence import warn_about_schedule, warn_about_training
 from simulator.training.journal.diagnostics import Diagnostics
+from simulator.training.outputs import OF_GRADIENTS
 from simulator.training.prediction.approximate import approximate_names
 from simulator.training.usage import Findings, ReplayNeededError
 
@@ -194,6 +195,8 @@ def _record(
     if byzantine := {role: list(party.devices) for role, party in adversary.by_role.items()}:
         summary['byzantine'] = byzantine
     summary |= metrics
+    if scenario.timing_only:
+        summary = {key: value for key, value in summary.items() if key not in OF_GRADIENTS}
     if experiment.deployment is not None:
         summary = _with_parallelism_metrics(scenario, experiment, summary)
     if defaults := adversary.computed_defaults():
@@ -208,14 +211,11 @@ def _record(
 def _with_parallelism_metrics(
     scenario: Scenario, experiment: Experiment, summary: dict[str, Any]
 ) -> dict[str, Any]:
-    """Add the `parallelism` metrics to a run's summary.
-
-    In a timing-only run, also remove the metrics that depend on gradients.
-    """
-    from simulator.training.plans.summary import OF_GRADIENTS, plan_summary
+    """Add the `parallelism` metrics to a run's summary."""
+    from simulator.training.plans.summary import plan_summary
 
     if scenario.timing_only:
-        summary = {key: value for key, value in summary.items() if key not in OF_GRADIENTS}
+        summary['samples'] = None  # those of the placeholder, not of the plan's global batch
     return plan_summary(experiment, memory_requirements(scenario, experiment.info)[0]) | summary
 
 

@@ -78,8 +78,8 @@ class _Filler(Rewriter):
     def section(self, owner: str, options: Mapping[str, Any]) -> dict[str, Any]:
         """Fill in the options of a section or component, and of everything inside it."""
         filled = {key: self.value(owner, key, value) for key, value in options.items()}
-        if owner == 'learning' and options.keys() == {'simulate_as'}:
-            return filled  # a run that simulates only timing stores no other option here
+        if owner == 'learning' and 'simulate_as' in options and 'model' not in options:
+            return filled  # a timing-only run stores only the options that affect it
         for option, entry in self.defaults.get(owner, {}).items():
             value = entry(self.scenario) if callable(entry) else entry
             if value is not None:

@@ -392,6 +392,9 @@ def default_measure(
         return Default('time_to_target', 'a target is given')
     if any(run.get('parallelism') and 'model' not in run['learning'] for run in runs):
         return Default('tokens_per_second', 'the runs are timing-only')
+    sections = [run.get('learning') or {} for run in runs]
+    if any('simulate_as' in section and 'model' not in section for section in sections):
+        return Default('throughput', 'the runs are timing-only')
     by_algorithm = {**_DEFAULT_BY_ALGORITHM, **(declared or {})}
     for run in runs:
         training = run.get('training') or {}

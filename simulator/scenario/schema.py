@@ -55,9 +55,10 @@ from simulator.scenario.sections.devices import Device
 from simulator.scenario.sections.interval import AUTO, Interval
 from simulator.scenario.sections.one_or_more import OneOrMore
 from simulator.scenario.sections.overrides import LinkOverride, Overrides
-from simulator.scenario.sections.parallelism import PLACEHOLDER, Parallelism, with_defaults
+from simulator.scenario.sections.parallelism import Parallelism
 from simulator.scenario.sections.resume import Resume
 from simulator.scenario.sections.search import Search
+from simulator.scenario.sections.timing_only import PLACEHOLDER, effective_keys, with_defaults
 from simulator.scenario.sections.transport import TRANSPORTS
 from simulator.signatures import Choice
 from simulator.signatures.shape import spellings_of
@@ -320,8 +321,9 @@ class Learning(Section):
     simulate_as: Annotated[Choice, PROFILES, Alias(was='stands_for')] | None = None
     """Model whose compute, traffic and memory costs are simulated.
 
-    Loss and accuracy still come from `model`. Specify a name such as `llama_7b`, an architecture
-    such as `{transformer: {...}}`, or a size such as `{parameters: 1.3B}`.
+    Specify a name such as `llama_7b`, an architecture such as `{transformer: {...}}`, or a size
+    such as `{parameters: 1.3B}`. Loss and accuracy come from `model`. Without `data` and `model`,
+    the run is timing-only.
     """
     start: KeptModel | None = None
     """Checkpoint to start from. By default, parameters are initialized at random.
@@ -551,18 +553,18 @@ class Scenario(Section):
 
     @model_validator(mode='before')
     @classmethod
-    def _parallelism_defaults(cls, data: Any) -> Any:
+    def _implied_defaults(cls, data: Any) -> Any:
         return with_defaults(data, spellings_of(Learning).rename)
 
     @property
     def timing_only(self) -> bool:
-        """Whether the run uses `parallelism` to simulate timing only, without real training.
+        """Whether the run simulates timing only, without real training.
 
         Such a run uses a placeholder dataset and model.
         """
-        if self.parallelism is None or self.learning is None:
+        if self.learning is None or (self.parallelism is None and not self.learning.simulate_as):
             return False
-        placeholder = Learning.model_validate(dict(PLACEHOLDER))
+        placeholder = Learning.model_validate({**PLACEHOLDER, 'optimizer': 'sgd'})
         return (self.learning.data, self.learning.model) == (placeholder.data, placeholder.model)
 
     def resolved(self) -> dict[str, Any]:
@@ -575,7 +577,8 @@ class Scenario(Section):
             unused.add('question')
         data = self.model_dump(by_alias=True, exclude_none=True, exclude=unused)
         if self.timing_only:
-            data['learning'] = {'simulate_as': data['learning'].get('simulate_as')}
+            keys = effective_keys(has_plan=self.parallelism is not None)
+            data['learning'] = {key: data['learning'].get(key) for key in keys}
         return _without_empty(data)
 
 

@@ -18,6 +18,16 @@ from simulator.training.stopping import completed_fraction
 if TYPE_CHECKING:
     from simulator.training.scoreboard import Scoreboard, Snapshot
 
+OF_GRADIENTS = (
+    'aggregate_angle',
+    'aggregate_distance',
+    'byzantine_share',
+    'lie_error',
+    'server_distance',
+    'variance_to_norm',
+)
+"""Summary keys that depend on gradient values and are meaningless in a timing-only run."""
+
 
 def summarize_run(board: Scoreboard) -> dict[str, Any]:
     """Return the scores of the kept model, which becomes the current one, and the total costs."""
@@ -40,7 +50,7 @@ def summarize_run(board: Scoreboard) -> dict[str, Any]:
         **summary,
         'rounds': board.rounds,
         'epochs': board.epochs if learns else None,
-        'samples': board.samples if learns else None,
+        'samples': None if board.learning is None else board.samples,
         'simulated_seconds': board.now,
         'messages': int(fabric.totals['messages']),
         'bytes': fabric.totals['bytes'],

@@ -25,11 +25,13 @@ def proxy_notice(study: Study) -> Markup:
     if not groups:
         return Markup('')
     if all('model' not in group.scenario['learning'] for group in groups):
+        is_stated = any(_has_other_optimizer(group) for group in groups)
         return say(
             'The runs are timing-only: compute time, traffic and memory are simulated for '
-            '{}. The optimizer is assumed to be Adam. Convergence is not simulated, so higher '
+            '{}. {}Convergence is not simulated, so higher '
             'throughput does not imply a shorter time to a target loss.',
             shortlist([*dict.fromkeys(map(_simulated_model, groups))], MAX_ITEMS),
+            '' if is_stated else 'The optimizer is assumed to be Adam. ',
         )
     groups = [group for group in groups if 'model' in group.scenario['learning']]
     trained = dict.fromkeys(map(_trained_model, groups))
@@ -44,6 +46,10 @@ def proxy_notice(study: Study) -> Markup:
         _simulated_costs(groups),
         shortlist([*simulated], MAX_ITEMS),
     )
+
+
+def _has_other_optimizer(group: Group) -> bool:
+    return 'adam' not in group.scenario['learning'].get('optimizer', {'adam'})
 
 
 def _simulated_costs(groups: Sequence[Group]) -> str:

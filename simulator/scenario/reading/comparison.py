@@ -30,6 +30,7 @@ from simulator.scenario.schema import Compare, Scenario, ScenarioFile
 from simulator.scenario.spec import RunSpec
 from simulator.signatures import Shape, format_path, violations
 from simulator.signatures.hints import closest, question, valid
+from simulator.training.outputs import OF_GRADIENTS
 
 
 class _File(BaseModel):
@@ -143,6 +144,11 @@ def lacking(by: str, scenario: Scenario) -> str:
     """
     from simulator.scenario.build.setup import scored_by
 
+    if scenario.timing_only and scenario.parallelism is None and _needs_training(by):
+        return (
+            'a trained model, but the run is timing-only. Add `learning.data` and '
+            '`learning.model`, or use `throughput`.'
+        )
     if by.endswith('_to_target') and not target_of(scenario.model_dump()):
         return 'a target. Set `evaluate.target` or `evaluate.target_loss`.'
     by = standard_name(by)
@@ -163,6 +169,13 @@ def lacking(by: str, scenario: Scenario) -> str:
     if by == 'lie_spread' and getattr(scenario.adversary, 'ranks', None) is None:
         return 'Byzantine ranks. Set `adversary.ranks`.'
     return ''
+
+
+def _needs_training(by: str) -> bool:
+    """Return whether the metric *by* describes a model, its gradients or its dataset."""
+    by = standard_name(by)
+    suffixes = ('_to_target', '_accuracy', '_loss', '_perplexity', '_epoch')
+    return by.endswith(suffixes) or by in OF_GRADIENTS
 
 
 def _has_target_attack(scenario: Scenario) -> bool:

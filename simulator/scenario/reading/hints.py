@@ -268,8 +268,8 @@ def _with_other_category(violation: Violation, tree: Node) -> Violation:
     advice = f' It belongs in {" or ".join(sections)}.'
     if 'learning.simulate_as' in sections and violation.place[:2] == ('learning', 'model'):
         advice = (
-            f' To simulate its costs, set `learning.simulate_as: {name}` and train a small '
-            'model here, such as mlp.'
+            f' To simulate its costs, set `learning.simulate_as: {name}`. Then train a small '
+            'model here, such as mlp, or remove `data` and `model` for a timing-only run.'
         )
     message = f'Unknown {catalogue.kind} {name!r}.{advice}{valid("names", catalogue.names)}'
     return violation._replace(message=Diagnostic(message, violation.kind))

@@ -1,15 +1,14 @@
-"""The `parallelism` section of a scenario and the defaults that it sets in other sections."""
+"""The `parallelism` section of a scenario."""
 
 from __future__ import annotations
 
-from collections.abc import Callable, Mapping
-from typing import Annotated, Any, ClassVar
+from collections.abc import Mapping
+from typing import Annotated, ClassVar
 
 from annotated_types import Ge, Le, MaxLen
 from pydantic import Field
 
 from simulator.aliases import Alias
-from simulator.diagnostics.notices import warn
 from simulator.scenario.sections.base import Section
 from simulator.training.plans.plan import (
     Algorithm,
@@ -22,14 +21,6 @@ from simulator.training.plans.plan import (
 
 Degree = Annotated[int, Ge(1), Le(100_000)]
 Batch = Annotated[int, Ge(1), Le(100_000_000)]
-
-PLACEHOLDER: Mapping[str, Any] = {
-    'data': {'blobs': {'samples': 20_011, 'dimensions': 31}},
-    'model': {'mlp': {'hidden': [31] * 7}},
-    'optimizer': {'sgd': {'lr': 0.01}},
-    'batch_size': 2,
-}
-"""Placeholder data and model for timing-only runs. Their results are not reported."""
 
 
 class Parallelism(Section):
@@ -101,26 +92,3 @@ class Parallelism(Section):
     """
     check_memory: bool = True
     """Reject a plan whose memory estimate exceeds the GPU's capacity, instead of warning."""
-
-
-def with_defaults(scenario: Any, standardize: Callable[[Any], Mapping[str, Any]]) -> Any:
-    """Fill in the defaults that the `parallelism` section implies for the rest of a scenario.
-
-    These are the training algorithm, and the placeholder data and model.
-    *standardize* converts the keys of the `learning` section to their standard spelling.
-    """
-    if not isinstance(scenario, Mapping) or scenario.get('parallelism') is None:
-        return scenario
-    scenario = {'training': 'single_worker', **scenario}
-    learning = scenario.get('learning') or {}
-    if not isinstance(learning, Mapping) or {'data', 'model'} & standardize(learning).keys():
-        return scenario
-    learning = standardize(learning)
-    for key in learning:
-        if key != 'simulate_as':
-            warn(
-                f'`learning.{key}` has no effect because a run without `data` and `model` is '
-                'timing-only.',
-                kind='no_effect',
-            )
-    return {**scenario, 'learning': {**learning, **PLACEHOLDER}}

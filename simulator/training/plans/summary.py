@@ -12,16 +12,6 @@ from simulator.training.memory import Holding
 from simulator.training.plans.margins import margin_notes, outside_fit, plan_verdict
 from simulator.training.plans.step import Breakdown
 
-OF_GRADIENTS = (
-    'aggregate_angle',
-    'aggregate_distance',
-    'byzantine_share',
-    'lie_error',
-    'server_distance',
-    'variance_to_norm',
-)
-"""Summary keys that depend on gradient values and are meaningless in a timing-only run."""
-
 
 def plan_summary(experiment: Experiment, fullest: Holding) -> dict[str, Any]:
     """Return a run's step time, throughput, MFU and memory usage.

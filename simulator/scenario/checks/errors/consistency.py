@@ -59,6 +59,7 @@ from simulator.scenario.checks.errors.measured_step import (
 from simulator.scenario.checks.errors.modules import check_module
 from simulator.scenario.checks.errors.parallelism import check_plan, check_requirements
 from simulator.scenario.checks.errors.rules import check_rule_inputs
+from simulator.scenario.checks.errors.timing_only import check_timing_only
 from simulator.scenario.checks.warnings.feasibility import warn_of_stalls
 from simulator.scenario.checks.warnings.ineffective import warn_of_ineffective_settings
 from simulator.scenario.checks.warnings.limitations import warn_of_limitations
@@ -95,7 +96,8 @@ def check(scenario: Scenario, *, memory: float | None = None) -> Iterator[Violat
     yield from _check_sections(scenario)
     yield from check_checkpoint(scenario)
     yield from check_transport(scenario.cluster)
-    if errors := [*_check_simulated_model(scenario.learning), *check_measured_steps(scenario)]:
+    errors = [*_check_simulated_model(scenario.learning), *check_measured_steps(scenario)]
+    if errors := errors or list(check_timing_only(scenario)):
         yield from errors
         return
     setup = yield from _check_cluster(scenario)
@@ -140,9 +142,8 @@ def _check_sections(scenario: Scenario) -> Iterator[Violation]:
                 at_key=True,
             )
         if not stop.model_fields_set:
-            yield Violation(
-                ('stop',), missing_key(' Set `rounds`, `epochs` or `time`.'), at_key=True
-            )
+            keys = '`rounds` or `time`' if scenario.timing_only else '`rounds`, `epochs` or `time`'
+            yield Violation(('stop',), missing_key(f' Set {keys}.'), at_key=True)
         elif not _always_stops(scenario):
             warn(
                 'stop: The run will never end if it does not reach the target accuracy or '

@@ -44,16 +44,6 @@ def check_requirements(scenario: Scenario, graph: nx.Graph[int]) -> Iterator[Vio
     if properties.splits_model or properties.timeless or not properties.learns:
         message = f'{training.name} cannot be combined with `parallelism`. Remove one of them.'
         yield Violation(('training', training.name), message, at_key=True)
-    if scenario.timing_only:
-        message = (
-            'This setting requires a trained model, but the run is timing-only. Add '
-            '`learning.data` and `learning.model`, or remove the setting.'
-        )
-        for key in ('epochs', 'accuracy', 'loss'):
-            if getattr(scenario.stop, key) is not None:
-                yield Violation(('stop', key), message, at_key=True)
-        if not scenario.evaluate.is_default():
-            yield Violation(('evaluate',), message, at_key=True)
 
 
 def check_plan(scenario: Scenario, graph: nx.Graph[int]) -> Iterator[Violation]:

@@ -195,6 +195,12 @@ def _adversary(scenario: Scenario) -> Iterator[Finding]:
                 f'adversary.{role}.knowledge',
                 'the attack does not use the updates of honest nodes',
             )
+    for role, nodes in (scenario.adversary or ()) if scenario.timing_only else ():
+        if nodes and all(attack.properties.acts_on != 'time' for attack in nodes.attacks):
+            yield (
+                f'adversary.{role}.attack',
+                'a timing-only run trains no model that the attack could affect',
+            )
 
 
 def _assumed_count(scenario: Scenario) -> Iterator[Finding]:
@@ -239,12 +245,6 @@ def _parallelism(scenario: Scenario, info: RunInfo) -> Iterator[Finding]:
             'parallelism.sequence_parallel',
             'it shards over the tensor-parallel group, and `tensor` is 1',
         )
-    for role, nodes in (scenario.adversary or ()) if scenario.timing_only else ():
-        if nodes and all(attack.properties.acts_on != 'time' for attack in nodes.attacks):
-            yield (
-                f'adversary.{role}.attack',
-                'a timing-only run trains no model that the attack could affect',
-            )
 
 
 def _precision(scenario: Scenario) -> Iterator[Finding]:

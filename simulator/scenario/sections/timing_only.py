@@ -1,0 +1,70 @@
+"""Defaults of timing-only runs, which simulate the costs of a model without training one."""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Mapping
+from typing import Any
+
+from simulator.diagnostics.notices import warn
+from simulator.registry import KINDS
+
+PLACEHOLDER: Mapping[str, Any] = {
+    'data': {'blobs': {'samples': 20_011, 'dimensions': 31}},
+    'model': {'mlp': {'hidden': [31] * 7}},
+}
+"""Placeholder data and model for timing-only runs. Their results are not reported."""
+
+DEFAULT_ROUNDS = 3
+_FIXED_BY_PLAN: Mapping[str, Any] = {'optimizer': {'sgd': {'lr': 0.01}}, 'batch_size': 2}
+
+
+def effective_keys(*, has_plan: bool) -> tuple[str, ...]:
+    """Return the keys of `learning` that affect a timing-only run."""
+    return ('simulate_as',) if has_plan else ('batch_size', 'optimizer', 'simulate_as')
+
+
+def with_defaults(scenario: Any, standardize: Callable[[Any], Mapping[str, Any]]) -> Any:
+    """Fill in the training algorithm of a plan, and what a timing-only scenario may leave out.
+
+    *standardize* converts the keys of the `learning` section to their standard spelling.
+    """
+    if not isinstance(scenario, Mapping):
+        return scenario
+    has_plan = scenario.get('parallelism') is not None
+    if has_plan:
+        scenario = {'training': 'single_worker', **scenario}
+    learning = scenario.get('learning') or {}
+    if not isinstance(learning, Mapping) or PLACEHOLDER.keys() & standardize(learning).keys():
+        return scenario
+    learning = standardize(learning)
+    if not has_plan and (learning.get('simulate_as') is None or _ignores_model_costs(scenario)):
+        return scenario
+    for key in learning:
+        if key not in effective_keys(has_plan=has_plan):
+            warn(
+                f'`learning.{key}` has no effect because a run without `data` and `model` is '
+                'timing-only.',
+                kind='no_effect',
+            )
+    if has_plan:
+        return {**scenario, 'learning': {**learning, **PLACEHOLDER, **_FIXED_BY_PLAN}}
+    stop = {} if _has_disturbances(scenario) else {'stop': {'rounds': DEFAULT_ROUNDS}}
+    return {**stop, **scenario, 'learning': {'optimizer': 'adam', **learning, **PLACEHOLDER}}
+
+
+def _ignores_model_costs(scenario: Mapping[str, Any]) -> bool:
+    """Return whether `training` selects a workload that does not time the training of a model."""
+    chosen = scenario.get('training')
+    name = str(next(iter(chosen), '') if isinstance(chosen, Mapping) else chosen)
+    if name not in KINDS:
+        return False
+    properties = KINDS.entry(name).properties
+    return properties.timeless or not properties.learns
+
+
+def _has_disturbances(scenario: Mapping[str, Any]) -> bool:
+    """Return whether the cluster has stragglers or faults, which a few rounds could miss."""
+    cluster = scenario.get('cluster')
+    if not isinstance(cluster, Mapping):
+        return False
+    return bool(cluster.get('faults')) or cluster.get('stragglers', 'none') != 'none'

@@ -1,0 +1,114 @@
+"""Runs with `simulate_as` and no data have the costs of runs that train, and nothing else."""
+
+import pytest
+
+import bosphorus
+from simulator.diagnostics.errors import ScenarioError
+from simulator.recording import Identity, RunFolder
+from simulator.runner import execute
+from simulator.scenario.load import load_text
+
+SCENARIO = """
+cluster:
+  topology: {star: {workers: 4, servers: 1}}
+  link: {bandwidth: 10 Gb/s, latency: 0 s}
+  device: {samples_per_second: 200}
+learning: {simulate_as: vgg16, batch_size: 64}
+training: all_reduce
+"""
+TRAINED = ('learning.data=digits', 'learning.model=mlp', 'learning.optimizer=adam', 'stop.rounds=3')
+GRADIENT_BYTES = 4 * 138_357_544
+
+
+def summary_of(folder, *sets):
+    [spec] = load_text(SCENARIO, sets=sets)
+    with RunFolder(folder).writing(Identity('0' * 12, 'a', 'base', {}, 0, '')):
+        return execute(spec, folder)
+
+
+def test_a_ring_step_takes_the_measured_step_plus_the_closed_form(tmp_path):
+    summary = summary_of(tmp_path)
+    ring = 2 * 3 / 4 * GRADIENT_BYTES / 1.25e9
+    assert summary['simulated_seconds'] == pytest.approx(3 * (64 / 200 + ring), rel=1e-3)
+    assert summary['samples'] == 3 * 4 * 64
+    assert not summary.get('warnings')
+    assert {key for key, value in summary.items() if value is not None}.isdisjoint(
+        {'test_loss', 'test_accuracy', 'train_loss', 'epochs', 'aggregate_angle'}
+    )
+    assert not (tmp_path / 'model.npz').exists()
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize(
+    'training',
+    [
+        'ddp',
+        'parameter_server',
+        '{parameter_server: {sync: asp}}',
+        'gossip',
+        '{all_reduce: {local_steps: 4}}',
+        '{ddp: {compression: [float16]}}',
+        '{ddp: {compression: [int8], bucket_cap_mb: 25}}',
+        '{ddp: {compression: [{powersgd: {rank: 64}}]}}',
+        '{parameter_server: {compression: [{top_k: {fraction: 0.001}}]}}',
+    ],
+)
+def test_costs_equal_those_of_a_run_that_trains(tmp_path, training):
+    timed = summary_of(tmp_path / 'timed', f'training={training}')
+    trained = summary_of(tmp_path / 'trained', f'training={training}', *TRAINED)
+    assert not timed.get('warnings')
+    for key in ('simulated_seconds', 'bytes', 'samples'):
+        assert timed[key] == pytest.approx(trained[key], rel=0.01)
+
+
+def test_each_worker_has_its_own_batch_size(tmp_path):
+    assert summary_of(tmp_path, 'learning.batch_size=[1, 2, 3, 9000]')['samples'] == 3 * 9006
+
+
+@pytest.mark.parametrize(
+    ('sets', 'message'),
+    [
+        (['stop.accuracy=0.9'], 'requires a trained model'),
+        (['stop.epochs=1'], 'requires a trained model'),
+        (['evaluate.target=0.9'], 'requires a trained model'),
+        (['compare.by=final_accuracy'], 'requires a trained model'),
+        (['compare.by=time_per_epoch'], 'requires a trained model'),
+        (['learning.batch_size=full'], 'requires a dataset'),
+        (['training=fedavg'], "clients' data"),
+        (['training={pipeline: {stages: 2}}'], 'splits a trained model'),
+        (['learning.simulate_as={flops: 1 Gflop}'], 'Add `parameters`'),
+        (['learning.simulate_as={parameters: 1M}', 'cluster.device=V100'], 'Add `flops`'),
+        (['cluster.stragglers={lognormal: {sigma: 0.3}}'], 'Set `rounds` or `time`'),
+    ],
+)
+def test_what_needs_training_or_a_missing_cost_is_rejected(sets, message):
+    with pytest.raises(ScenarioError, match=message):
+        load_text(SCENARIO, sets=sets)
+
+
+@pytest.mark.parametrize(
+    ('sets', 'message'),
+    [
+        (['learning.lr_schedule={cosine: {rounds: 3}}'], '`learning.lr_schedule` has no effect'),
+        (['adversary.workers={count: 1, attack: sign_flip}'], 'trains no model that the attack'),
+        (['training.all_reduce.compression=[{top_k: {k: 10}}]'], 'Use `fraction`'),
+    ],
+)
+def test_a_setting_without_a_reliable_effect_warns(sets, message):
+    [spec] = load_text(SCENARIO, sets=sets)
+    assert any(message in warning for warning in spec.warnings)
+
+
+@pytest.mark.slow
+def test_a_sweep_is_compared_by_throughput_and_its_stored_scenario_reruns(tmp_path):
+    file = tmp_path / 'sweep.yaml'
+    file.write_text(SCENARIO + 'vary: {cluster.topology.star.workers: [1, 4]}')
+    results = bosphorus.run(file, out=tmp_path, progress=False, jobs=1)
+    efficiency = 0.32 / (0.32 + 1.5 * GRADIENT_BYTES / 1.25e9)
+    page = results.report(tmp_path / 'report.html').read_text('utf-8').replace('\u202f', ' ')
+    assert f'{100 * efficiency:.0f} % scaling efficiency' in page.replace('\xa0', ' ')
+    run = results.runs[0]
+    assert list(run.scenario['learning']) == ['batch_size', 'optimizer', 'simulate_as']
+    [again] = load_text(run.text)
+    assert again.scenario.timing_only
+    assert not again.warnings
