@@ -43,6 +43,8 @@ class Alias:
         instead of the standard one. Resolved scenarios keep the standard name.
     implies : mapping of str to mapping, optional
         For a component, the options that some of its synonyms set unless the scenario does.
+    implies_on_gpus : mapping of str to mapping, optional
+        The same for options that are set only on GPU nodes, and if vectors are summed in transit.
 
     Examples
     --------
@@ -57,8 +59,10 @@ class Alias:
         parts: tuple[str, ...] = (),
         preferred: str = '',
         implies: Mapping[str, Mapping[str, Any]] | None = None,
+        implies_on_gpus: Mapping[str, Mapping[str, Any]] | None = None,
     ):
         self.implies = implies or {}
+        self.implies_on_gpus = implies_on_gpus or {}
         self.was = was
         self.parts = parts
         self.preferred = preferred

@@ -9,7 +9,8 @@ Some attributes override the scenario. Hosts may have ``speed`` (flop/s), ``redu
 ``memory`` (bytes). Edges may have ``bandwidth`` (byte/s), ``latency`` (s) and ``scale``, a factor
 on the scenario's bandwidth. ``back`` holds the values that differ from an edge's higher node to its
 lower one. ``intra_node`` marks the edge from a GPU to its node's switch, and ``wide_area`` an edge
-between sites.
+between sites. ``rdma`` marks an edge that never uses TCP. `boxes.limit_tcp_bandwidth` adds the
+attributes ``tcp_limit`` and ``named_end``.
 
 ``graph.graph['routes']`` may replace shortest paths with fixed routes between hosts. It holds two
 int arrays: the offset of each route plus the final end, and the nodes of all routes. Routes are

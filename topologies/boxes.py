@@ -5,7 +5,7 @@ from __future__ import annotations
 from math import ceil
 from typing import Annotated, Literal
 
-from annotated_types import Ge, Le
+from annotated_types import Ge, Gt, Le
 
 from simulator.aliases import Alias, ValueAliases, accepts_aliases
 from simulator.diagnostics.errors import TopologyError
@@ -13,26 +13,35 @@ from simulator.units import BytesPerSecond, Seconds
 from topologies.graphs import MAX_NODES, Graph, Servers, Workers, on_circle, with_hosts
 from topologies.properties import declares
 
+RDMA_LATENCY = '1.25 us'
+"""Default latency of a link between GPU nodes. The presets were fitted to NCCL with this value."""
+PCIE_EFFICIENCY = 0.3
+TCP_BANDWIDTH = 2.25e9  # 18 Gb/s; published clusters reach 16 to 42
 
-@declares(has_nvlink=True)
+Nics = Literal['per_gpu', 'per_node'] | Annotated[int, Ge(1), Le(1024)] | None
+
+
+@declares(has_nvlink=True, link_latency=RDMA_LATENCY)
 @accepts_aliases
 def gpu_nodes(
     *,
     workers: Workers,
     servers: Servers = 0,
     gpus_per_node: Annotated[int, Ge(1), Le(1024), Alias(was='per_box')] = 8,
-    nic: Annotated[
-        Literal['per_gpu', 'per_node'], ValueAliases({'per_box': 'per_node'})
-    ] = 'per_gpu',
+    nic: Annotated[Nics, ValueAliases({'per_box': 'per_node'}), Alias('nics_per_node')] = None,
     intra_node_bandwidth: Annotated[BytesPerSecond, Alias(was='box_bandwidth')] = 300e9,
     intra_node_latency: Annotated[Seconds, Alias(was='box_latency')] = 1e-6,
     nodes_per_leaf: Annotated[int, Ge(1), Le(MAX_NODES)] | None = None,
     oversubscription: Annotated[float, Ge(1)] = 1.0,
+    intra_node_link: Literal['nvlink', 'pcie'] = 'nvlink',
+    pcie_efficiency: Annotated[float, Gt(0), Le(1)] = PCIE_EFFICIENCY,
+    tcp_bandwidth: Annotated[BytesPerSecond, Gt(0)] = TCP_BANDWIDTH,
 ) -> Graph:
     """Multi-GPU nodes, each with a fast internal switch, connected by a slower network.
 
     Each worker is one GPU, and nodes are filled in order. Servers are separate hosts on the
-    network. `cluster.link` describes the inter-node network.
+    network, with one network card each. `cluster.link` describes the link of one card. Its latency
+    defaults to 1.25 us, as with RDMA, and to 50 us under `cluster.transport: tcp`.
 
     Parameters
     ----------
@@ -42,11 +51,12 @@ def gpu_nodes(
         Number of servers, numbered after the workers.
     gpus_per_node : int
         Number of GPUs per node; the last node may have fewer.
-    nic : {'per_gpu', 'per_node'}
-        Whether each GPU has its own network link, or the GPUs of a node share one.
+    nic : int or {'per_gpu', 'per_node'}, optional
+        Number of network cards per node. `per_node` is 1, and the default is `per_gpu`. Fewer cards
+        than GPUs form one bonded link, which the GPUs share.
     intra_node_bandwidth : float
-        Bandwidth of the link between a GPU and its node's switch. With a preset or profile in
-        `cluster.device`, the default is that of the GPU.
+        Nominal bandwidth of the link between a GPU and its node's switch. With a preset or profile
+        in `cluster.device`, the default is that of the GPU. Without one, PCIe has 16 GB/s.
     intra_node_latency : float
         Latency of the link between a GPU and its node's switch.
     nodes_per_leaf : int, optional
@@ -55,12 +65,21 @@ def gpu_nodes(
     oversubscription : float
         Ratio of the bandwidth below a full leaf switch to that of its uplink. Requires
         *nodes_per_leaf*.
+    intra_node_link : {'nvlink', 'pcie'}
+        How the GPUs of a node are connected.
+    pcie_efficiency : float
+        Fraction of *intra_node_bandwidth* that PCIe achieves, in place of the device's
+        `intra_node_efficiency`. Set it to 1 if you have measured that bandwidth.
+    tcp_bandwidth : float
+        Maximum rate of a node or server in each direction under `cluster.transport: tcp`, over all
+        its cards. Replace it with the rate that you have measured, such as with iperf.
 
     Returns
     -------
     networkx.Graph
         The hosts, then one switch per node, the network's switch and any leaf switches.
-        ``group`` is the index of a GPU's node; each server is a group of its own.
+        ``group`` is the index of a GPU's node; each server is a group of its own. The graph has
+        the attributes ``nics_per_node`` and ``tcp_bandwidth``.
 
     References
     ----------
@@ -86,22 +105,28 @@ def gpu_nodes(
         switches=node_count + 1 + leaves,
         edges=2 * hosts + node_count + leaves,
     )
-    intra_node_link = {
-        'bandwidth': intra_node_bandwidth,
-        'latency': intra_node_latency,
-        'intra_node': True,
-    }
+    nics = nic if isinstance(nic, int) else 1 if nic == 'per_node' else gpus_per_node
+    graph.graph.update(nics_per_node=nics, tcp_bandwidth=tcp_bandwidth)
+    efficiency = pcie_efficiency if intra_node_link == 'pcie' else 1.0
     graph.add_edges_from(
-        ((gpu, hosts + gpu // gpus_per_node) for gpu in range(workers)), **intra_node_link
+        ((gpu, hosts + gpu // gpus_per_node) for gpu in range(workers)),
+        bandwidth=intra_node_bandwidth * efficiency,
+        latency=intra_node_latency,
+        intra_node=True,
     )
-    attached = range(workers) if nic == 'per_gpu' else range(hosts, network)
+    is_shared = nic == 'per_node' or nics < gpus_per_node
+    ports = range(hosts, network) if is_shared else range(workers)
+    ports_per_node = 1 if is_shared else gpus_per_node
+    bond = {} if nics == ports_per_node else {'scale': nics / ports_per_node}
     if nodes_per_leaf is None:
-        graph.add_edges_from((port, network) for port in attached)
+        graph.add_edges_from(((port, network) for port in ports), **bond)
     else:
-        ports = nodes_per_leaf * (gpus_per_node if nic == 'per_gpu' else 1)
         switches = range(network + 1, network + 1 + leaves)
-        graph.add_edges_from((port, switches[k // ports]) for k, port in enumerate(attached))
-        graph.add_edges_from(((leaf, network) for leaf in switches), scale=ports / oversubscription)
+        per_leaf = nodes_per_leaf * ports_per_node
+        cards = ((port, switches[k // per_leaf]) for k, port in enumerate(ports))
+        graph.add_edges_from(cards, **bond)
+        uplink = nodes_per_leaf * nics / oversubscription
+        graph.add_edges_from(((leaf, network) for leaf in switches), scale=uplink)
         on_circle(graph, switches, radius=0.8)
     graph.add_edges_from((server, network) for server in range(workers, hosts))
     for node in range(network):
@@ -111,6 +136,46 @@ def gpu_nodes(
     on_circle(graph, range(hosts, network), radius=1.5)
     graph.nodes[network].update(x=0.0, y=0.0)
     return graph
+
+
+def network_cards(graph: Graph) -> dict[int, list[tuple[int, int]]]:
+    """Return the edges from each machine of `gpu_nodes` to the network, by the machine's ``group``.
+
+    Each edge starts at the machine. A machine is a GPU node or a server.
+
+    Examples
+    --------
+    >>> network_cards(gpu_nodes(workers=4, gpus_per_node=2, servers=1, nic=1))
+    {2: [(4, 7)], 0: [(5, 7)], 1: [(6, 7)]}
+    """
+    cards: dict[int, list[tuple[int, int]]] = {}
+    for port, machine in graph.nodes(data='group'):
+        for switch in graph[port] if machine is not None else ():
+            if 'group' not in graph.nodes[switch]:
+                cards.setdefault(machine, []).append((port, switch))
+    return cards
+
+
+def limit_tcp_bandwidth(graph: Graph) -> None:
+    """Route each machine's traffic through one more link, which has the graph's ``tcp_bandwidth``.
+
+    The link stands for the machine's TCP stack, which all its cards share. Each card's edge ends at
+    a new switch, and keeps the switch at which it used to end as ``named_end``.
+    """
+    cards = network_cards(graph)
+    if len(cards) < 2:
+        return
+    limit = {'bandwidth': graph.graph['tcp_bandwidth'], 'latency': 0.0, 'lossless': True}
+    for edges in cards.values():
+        stack, (first, switch) = len(graph), edges[0]
+        position = {
+            axis: (graph.nodes[first][axis] + graph.nodes[switch][axis]) / 2 for axis in 'xy'
+        }
+        graph.add_node(stack, kind='switch', **position)
+        graph.add_edge(stack, switch, tcp_limit=True, **limit)
+        for port, _ in edges:
+            graph.add_edge(port, stack, named_end=switch, **graph.edges[port, switch])
+            graph.remove_edge(port, switch)
 
 
 def count_leaves(name: str, nodes: int, nodes_per_leaf: int | None, oversubscription: float) -> int:

@@ -10,12 +10,12 @@ from annotated_types import Ge, Le
 
 from simulator.diagnostics.errors import TopologyError
 from simulator.units import BytesPerSecond, Seconds
-from topologies.boxes import count_leaves
-from topologies.graphs import MAX_NODES, Graph, Servers, with_hosts
+from topologies.boxes import RDMA_LATENCY, count_leaves
+from topologies.graphs import MAX_NODES, Graph, Servers, hosts_of, with_hosts
 from topologies.properties import declares
 
 
-@declares(has_nvlink=True, transport='tcp')
+@declares(has_nvlink=True, transport='tcp', link_latency=RDMA_LATENCY)
 def multi_site(
     *,
     sites: Annotated[int, Ge(1), Le(1000)] = 2,
@@ -65,7 +65,8 @@ def multi_site(
     -------
     networkx.Graph
         The hosts, then one switch per node, one per site and any leaf switches. ``group`` is
-        the index of a host's site, and the graph's ``gpus_per_site`` is a site's size.
+        the index of a host's site or, in a single site, of its node. The graph's ``gpus_per_site``
+        is a site's size.
 
     Examples
     --------
@@ -119,4 +120,23 @@ def multi_site(
         graph.add_edge(gpus + server, first_gateway + server % sites)
     pairs = combinations(range(first_gateway, first_gateway + sites), 2)
     graph.add_edges_from(pairs, bandwidth=wan_bandwidth, latency=wan_latency, wide_area=True)
+    if sites == 1:
+        _mark_as_gpu_nodes(graph, gpus_per_node, nodes_per_site)
     return graph
+
+
+def _mark_as_gpu_nodes(graph: Graph, gpus_per_node: int, nodes: int) -> None:
+    """Give a single site the groups of `gpu_nodes`, and keep TCP off its links."""
+    gpus = graph.graph['gpus_per_site']
+    hosts = len(hosts_of(graph))
+    for node, data in graph.nodes(data=True):
+        if node < gpus:
+            data['group'] = node // gpus_per_node
+        elif node < hosts:
+            data['group'] = nodes + node - gpus
+        elif node < hosts + nodes:
+            data['group'] = node - hosts
+        else:
+            del data['group']
+    for *_, data in graph.edges(data=True):
+        data['rdma'] = True

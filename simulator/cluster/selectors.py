@@ -68,9 +68,19 @@ def links_named(name: str, network: Network) -> NDArray[np.int64]:
             f'{name!r} is not a valid link selector. Use a form such as 0-16, 0>16 or 0..7-16.'
         )
     sources, targets = (nodes_named(end, network.nodes) for end in (ends[0], ends[2]))
-    chosen = np.isin(network.source, sources) & np.isin(network.target, targets)
+    source, target = _named_ends(network)
+    chosen = np.isin(source, sources) & np.isin(target, targets)
     if ends[1] == '-':
-        chosen |= np.isin(network.source, targets) & np.isin(network.target, sources)
+        chosen |= np.isin(source, targets) & np.isin(target, sources)
     if not chosen.any():
         raise ScenarioError(f'Unknown link {name!r}. No edge of the topology connects these nodes.')
     return np.flatnonzero(chosen)
+
+
+def _named_ends(network: Network) -> tuple[NDArray[np.int64], NDArray[np.int64]]:
+    """Return the ends by which selectors refer to each link, whatever the transport is."""
+    source, target = network.source.copy(), network.target.copy()
+    for edge, data in network.attributes.items():
+        if 'named_end' in data:
+            target[2 * edge] = source[2 * edge + 1] = data['named_end']
+    return source, target

@@ -15,7 +15,7 @@ from simulator.collectives.schedule import Schedule
 from simulator.collectives.tuning import NVLINK_LATENCY, Links, call_volume, hop_seconds
 
 if TYPE_CHECKING:
-    from simulator.cluster.networking.network import Sharing
+    from simulator.cluster.networking.network import Network, Sharing
     from simulator.cluster.networking.routes import RouteTable
 
 
@@ -66,7 +66,7 @@ class PipelinedAllReduce:
     ):
         self._routes, self._sharing = routes, sharing
         self._devices = np.array(devices, np.int64)
-        names = [graph.nodes[device].get('group', ('host', device)) for device in devices]
+        names = [_node_of(graph, device) for device in devices]
         numbers = {name: number for number, name in enumerate(dict.fromkeys(names))}
         node = np.array([numbers[name] for name in names])
         order = np.argsort(node, kind='stable')
@@ -86,25 +86,22 @@ class PipelinedAllReduce:
         leaves = node[order] != node[following]
         inside_hop = min(float(latency[~leaves].max(initial=0.0)), NVLINK_LATENCY)
         profile = profile or replace(_IDEAL, intra_node_hop_seconds=inside_hop)
-        self._nvswitches = _count_nvswitches(graph, devices)
-        if self._nvswitches != len(numbers):
+        if all(kind == 'nvswitch' for kind, _ in numbers):
+            efficiency = link_efficiencies(routes.network, profile)
+            _, achieved = self._flow_costs(source, target, self._weight, efficiency)
+        else:  # a group of any other topology stands for a node
             profile = replace(profile, switch_tree_gain=1.0)
+            efficiencies = profile.network_efficiency, profile.intra_node_efficiency
+            achieved = self._byte_seconds / np.where(self._crosses, *efficiencies)
         self._profile = profile
         hops = hop_seconds(latency, leaves, profile)
         self._links = Links(
             len(devices),
             len(numbers),
-            self._byte_seconds[~self._crosses].max(initial=0.0) / profile.intra_node_efficiency,
-            self._byte_seconds[self._crosses].max(initial=0.0) / profile.network_efficiency,
+            achieved[~self._crosses].max(initial=0.0),
+            achieved[self._crosses].max(initial=0.0),
             *ring_and_tree_latency(hops[None], leaves[None], len(numbers)),
         )
-
-    @property
-    def is_limited_by_one_nic(self) -> bool:
-        """Whether a group holds several GPU nodes, and the single ring through them is slowest."""
-        links = self._links
-        has_several_nodes = links.nodes < self._nvswitches < links.members
-        return bool(has_several_nodes and 2 * links.inside_seconds > links.across_seconds)
 
     def transmission(self, size: float) -> Transmission:
         """Compute the flow sizes and timing for an all-reduce of *size* bytes.
@@ -124,13 +121,13 @@ class PipelinedAllReduce:
         return Transmission(np.tile(half * self._weight, 2), seconds - flows, seconds)
 
     def _flow_costs(
-        self, source: Integers, target: Integers, weight: Floats
+        self, source: Integers, target: Integers, weight: Floats, efficiency: Floats | float = 1.0
     ) -> tuple[Floats, Floats]:
         """Return each flow's latency and its transfer time per byte on its bottleneck link.
 
         The time is in seconds per byte of the collective's `Volume`.
         """
-        table, bandwidth = self._routes, self._routes.network.bandwidth
+        table, bandwidth = self._routes, self._routes.network.bandwidth * efficiency
         source, target = self._devices[source], self._devices[target]
         numbers = table.between(np.arange(table.network.nodes), source, target)
         hops, latency = table.routes['hops'][numbers], table.routes['latency'][numbers]
@@ -140,10 +137,24 @@ class PipelinedAllReduce:
         return latency, np.maximum.reduceat(load / bandwidth[links], np.cumsum(hops) - hops)
 
 
-def _count_nvswitches(graph: nx.Graph[int], devices: Sequence[int]) -> int:
-    """Return the number of intra-node switches that the devices are attached to."""
-    edges = graph.edges(devices, data=True)
-    return len({switch for _, switch, data in edges if data.get('intra_node')})
+def _node_of(graph: nx.Graph[int], device: int) -> tuple[str, Any]:
+    """Return an identifier of a device's node: its intra-node switch, or else its group."""
+    for switch, data in graph[device].items():
+        if data.get('intra_node'):
+            return 'nvswitch', switch
+    group = graph.nodes[device].get('group')
+    return ('host', device) if group is None else ('group', group)
+
+
+def link_efficiencies(network: Network, profile: DeviceProfile) -> Floats:
+    """Return the fraction of each link's bandwidth that the device's collectives achieve."""
+    efficiency = np.full(len(network.source) // 2, profile.network_efficiency)
+    for edge, attributes in network.attributes.items():
+        if attributes.get('intra_node'):
+            efficiency[edge] = profile.intra_node_efficiency
+        elif attributes.get('wide_area') or attributes.get('tcp_limit'):
+            efficiency[edge] = 1.0
+    return np.repeat(efficiency, 2)
 
 
 def rail_flows(

@@ -104,11 +104,16 @@ def _uses_no_stack(scenario: Settings) -> bool:
     return not lookup(scenario, 'parallelism') or not lookup(scenario, 'cluster.device.preset')
 
 
+def _has_a_card_per_gpu(scenario: Settings) -> bool:
+    return lookup(scenario, 'cluster.topology.gpu_nodes.nic') in (None, 'per_gpu')
+
+
 NO_EFFECT: dict[str, Callable[[Settings], bool]] = {
     'cluster.device.stack': _uses_no_stack,
     'cluster.routing': _has_unique_routes,
     'cluster.retransmit.max_timeout': _loses_no_messages,
     'cluster.sharing_spread': _shares_exactly_anyway,
+    'cluster.topology.gpu_nodes.nic': _has_a_card_per_gpu,
     'cluster.transport': is_timeless,
     'evaluate.every': _evaluates_per_epoch,
     'learning.data.csv.header': _names_a_column,

@@ -56,7 +56,7 @@ def check_connected(build: Any, _: np.random.Generator) -> None:
 
 def check_link_attributes(build: Any, _: np.random.Generator) -> None:
     """Check that every link in the topology has only valid attributes."""
-    valid = {'bandwidth', 'latency', 'scale', 'back', 'intra_node', 'wide_area', 'lossless'}
+    valid = {'bandwidth', 'latency', 'scale', 'back', 'intra_node', 'wide_area', 'lossless', 'rdma'}
     for source, target, edge in build().edges(data=True):
         due(
             set(edge) <= valid,

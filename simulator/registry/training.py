@@ -214,7 +214,13 @@ KINDS = Catalogue(
         'parameter_server': 'simulator.training.algorithms.parameter_server:parameter_server',
         'all_reduce': (
             'simulator.training.algorithms.all_reduce:all_reduce',
-            Alias('allreduce', 'ddp', 'data_parallel', implies={'ddp': {'buckets': 'auto'}}),
+            Alias(
+                'allreduce',
+                'ddp',
+                'data_parallel',
+                implies={'ddp': {'buckets': 'auto'}},
+                implies_on_gpus={'ddp': {'algorithm': 'auto'}},
+            ),
         ),
         'fedavg': ('simulator.training.federated.fedavg:fedavg', Alias('federated_averaging')),
         'fedprox': 'simulator.training.federated.fedavg:fedprox',

@@ -35,8 +35,12 @@ class Completed(NamedTuple):
     default_f: Mapping[str, Any]
 
 
-def complete_scenario(data: Mapping[str, Any]) -> Completed:
+def complete_scenario(
+    data: Mapping[str, Any], gpu_defaults: Mapping[str, Any] | None = None
+) -> Completed:
     """Validate a scenario dict and fill in its derived settings.
+
+    *gpu_defaults* are the training options that the algorithm's alias implies on GPU nodes.
 
     Raises
     ------
@@ -46,7 +50,11 @@ def complete_scenario(data: Mapping[str, Any]) -> Completed:
     places = list(_missing_f(data.get('training'), scenario_shape().at('training'), ('training',)))
     # f depends on the rest of the scenario, which can only be read if f has some value
     scenario = Scenario.model_validate(_with_f(data, places, 1))
-    if changes := _added_workers(scenario) | _float32_speeds(data, scenario):
+    if (
+        changes := _on_gpu_nodes(scenario, gpu_defaults or {})
+        | _added_workers(scenario)
+        | _float32_speeds(data, scenario)
+    ):
         data = _with_values(data, changes)
         scenario = Scenario.model_validate(_with_f(data, places, 1))
     if not places:
@@ -90,6 +98,21 @@ def _lacks_f(shape: Shape, name: str, options: Any) -> bool:
 
 def _with_f(data: Mapping[str, Any], places: list[Place], f: int) -> Mapping[str, Any]:
     return _with_values(data, {(*place, 'f'): f for place in places}) if places else data
+
+
+def _on_gpu_nodes(scenario: Scenario, defaults: Mapping[str, Any]) -> dict[Place, Any]:
+    """Return the overrides that let NCCL choose the all-reduce algorithm on GPU nodes.
+
+    It does so only for vectors that are summed in transit, and gathers all others in a ring.
+    """
+    if not defaults or not scenario.cluster.topology.properties.has_nvlink:
+        return {}
+    from simulator.training.prediction.buckets import sums_tensors
+
+    training = scenario.training
+    if scenario.parallelism is not None or not sums_tensors(**training.options):
+        return {}
+    return {('training', training.name, key): value for key, value in defaults.items()}
 
 
 def _added_workers(scenario: Scenario) -> dict[Place, Any]:

@@ -114,7 +114,10 @@ class Link(Section):
     upload: RateOrLaw | None = None
     """Bandwidth from a host to its switch, for asymmetric links. The default is `bandwidth`."""
     latency: TimeOrLaw = 50e-6
-    """One-way link latency: a value, or a distribution that is sampled once per link."""
+    """One-way link latency: a value, or a distribution that is sampled once per link.
+
+    Some topologies have their own default, such as 1.25 us between GPU nodes without TCP.
+    """
     jitter: Annotated[Choice, TIME_LAWS] | None = None
     """Distribution of an extra delay that is added to each message. By default there is none."""
     loss: Annotated[ChanceOrLaw, Alias(preferred='message_loss')] = 0.0
@@ -181,6 +184,12 @@ class Cluster(Section):
     def link_sections(self) -> list[Link | LinkOverride]:
         """The general link settings, followed by their overrides."""
         return [self.link, *self.overrides.links.values()]
+
+    @property
+    def has_pcie(self) -> bool:
+        """Whether PCIe connects the GPUs of a node."""
+        topology = self.topology
+        return topology.properties.has_nvlink and topology.options.get('intra_node_link') == 'pcie'
 
     @property
     def tcp(self) -> TcpSettings | None:

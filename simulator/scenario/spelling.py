@@ -14,7 +14,12 @@ from simulator.signatures import Shape
 
 @dataclass(frozen=True, slots=True)
 class Implied(Node):
-    """An option that follows from a component's alias, such as `buckets: auto` from `ddp`."""
+    """An option that follows from a component's alias, such as `buckets: auto` from `ddp`.
+
+    An option that follows only on GPU nodes is null, and has its value there in *on_gpus*.
+    """
+
+    on_gpus: Any = None
 
 
 @cache
@@ -68,8 +73,23 @@ def _with_implied_options(node: Node, shape: Shape) -> Node:
     if not implied or not isinstance(options.value, dict | None):
         return node
     written = {key: Implied(value, options.mark, options.key) for key, value in implied.items()}
+    for key, value in shape.catalogue.implied_options(name, on_gpus=True).items():
+        written[key] = Implied(None, options.mark, options.key, value)
     written |= options.value or {}
     return replace(node, value={name: replace(options, value=written)})
+
+
+def gpu_defaults(tree: Node) -> dict[str, Any]:
+    """Return the training options that a run's alias implies on GPU nodes, such as `ddp` does."""
+    training = tree.value.get('training')
+    components = training.value.values() if training and isinstance(training.value, dict) else ()
+    return {
+        key: option.on_gpus
+        for component in components
+        if isinstance(component.value, dict)
+        for key, option in component.value.items()
+        if isinstance(option, Implied) and option.on_gpus is not None
+    }
 
 
 def standard_path(path: Sequence[str]) -> list[str]:

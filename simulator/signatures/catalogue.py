@@ -263,12 +263,16 @@ class Catalogue(Plain, Mapping[str, Callable[..., Any]], Generic[P]):
             raise _at((name,), 'contradiction', str(error)) from error
         return choice
 
-    def implied_options(self, written: str) -> Mapping[str, Any]:
-        """Return the options that a component gets by default if it is selected as *written*."""
+    def implied_options(self, written: str, *, on_gpus: bool = False) -> Mapping[str, Any]:
+        """Return the options that a component gets by default if it is selected as *written*.
+
+        With *on_gpus*, return those that it gets only on GPU nodes.
+        """
         name = self._names.resolve(written)
-        return (
-            {} if name is None else self._names.given[name].alias.implies.get(written.lower(), {})
-        )
+        if name is None:
+            return {}
+        alias = self._names.given[name].alias
+        return (alias.implies_on_gpus if on_gpus else alias.implies).get(written.lower(), {})
 
     def write(self, choice: Choice[P]) -> str | dict[str, Any]:
         """Serialize a component and all its options to the format that `read` accepts."""

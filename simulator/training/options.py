@@ -55,7 +55,8 @@ class Settings:
         a gradient is passed to the scenario's optimizer, and the model change from local steps is
         added to the model directly.
     algorithm : all-reduce
-        All-reduce algorithm.
+        All-reduce algorithm. On GPU nodes, `ddp` defaults to `auto`, as NCCL does, if the vectors
+        are summed in transit.
     buckets : int, 'layers' or 'auto'
         Number of equal gradient buckets, or one per layer (of the simulated model, if its layers
         are known). Each bucket is sent as soon as the backward pass has produced it, so that

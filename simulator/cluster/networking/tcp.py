@@ -19,6 +19,9 @@ LINUX_WINDOW = 3e6  # bytes of payload that Linux's default send buffer of 4 MiB
 FAR_LATENCY = 5e-3  # seconds, one way: from here on, an ideal transport is compared with TCP
 MAX_SLOWDOWN = 1.5  # by TCP, above which the default transport draws a warning
 
+# Edge attributes. A machine's TCP limit is a rate of payload, so headers do not reduce it.
+_WITHOUT_TCP = ('intra_node', 'rdma', 'tcp_limit')
+
 
 class TcpSettings(NamedTuple):
     """The TCP settings of one host. See `cluster.transport.tcp` in the scenario reference."""
@@ -57,7 +60,7 @@ class TcpModel:
         """Create a model in which all hosts of *network* have the same *settings*."""
         edges = np.ones(len(network.source) // 2, np.bool_)
         attributes = network.attributes.items()
-        edges[[edge for edge, data in attributes if data.get('intra_node')]] = False
+        edges[[edge for edge, data in attributes if any(map(data.get, _WITHOUT_TCP))]] = False
         if between_sites := [edge for edge, data in attributes if data.get('wide_area')]:
             edges[:] = False
             edges[between_sites] = True

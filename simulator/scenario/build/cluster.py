@@ -25,6 +25,7 @@ from simulator.scenario.schema import Cluster
 from simulator.seeds import Seeds
 from simulator.training.plans.deployment import Deployment
 from simulator.training.run_info import nodes_with
+from topologies.boxes import limit_tcp_bandwidth
 
 __all__ = [
     'ClusterBuilder',
@@ -133,6 +134,8 @@ def build_graph(cluster: Cluster, seeds: Seeds) -> nx.Graph[int]:
     choice = cluster.topology
     context = (seeds.stream('topology'),) if choice.context else ()
     graph: nx.Graph[int] = choice(*context)
+    if cluster.tcp is not None and 'tcp_bandwidth' in graph.graph:
+        limit_tcp_bandwidth(graph)
     return graph
 
 
@@ -160,6 +163,8 @@ def build_network(cluster: Cluster, graph: nx.Graph[int], seeds: Seeds) -> Netwo
     if link.upload is not None:
         uplinks = uplinks_of(network)
         rates = sample_values(link.upload, seeds.stream('upload'), len(uplinks))
+        if 'nics_per_node' in graph.graph:  # the rate is per card, and a link may bond several
+            rates = rates * [network.attributes.get(k // 2, {}).get('scale', 1) for k in uplinks]
         is_default = network.source[uplinks] >= graph.graph.get('hosts_with_upload', 0)
         network.bandwidth[uplinks[is_default]] = rates[is_default]
     columns = {'bandwidth': network.bandwidth, 'latency': network.latency, 'loss': network.loss}
@@ -277,9 +282,13 @@ def device_profile_of(cluster: Cluster) -> DeviceProfile | None:
     """Return the profile for `cluster.device`, applying the scenario's `memory` override.
 
     A device whose speed differs from the profile's `sustained_flops` is faster or slower by that
-    ratio.
+    ratio. On PCIe, the links already have their achieved rate, and no NVSwitch sums.
     """
     profile, memory = cluster.device.device_profile(), cluster.device.memory
+    if profile is not None and cluster.has_pcie:
+        profile = replace(
+            profile, intra_node_efficiency=1.0, switch_reduction_gain=1.0, switch_tree_gain=1.0
+        )
     if profile is not None and isinstance(memory, float):
         return replace(profile, memory=memory)
     return profile

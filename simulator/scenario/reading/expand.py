@@ -24,6 +24,7 @@ from simulator.scenario.schema import Scenario, ScenarioFile
 from simulator.scenario.sections.search import Search
 from simulator.scenario.spec import RunSpec
 from simulator.scenario.spelling import (
+    gpu_defaults,
     same_key,
     split_key,
     standard_key,
@@ -355,7 +356,8 @@ class _Expansion:
                     self._explain(tried, error)
 
     def _validated(self, tree: Node) -> Completed:
-        return complete_scenario(resolve_paths(drop_null_keys(tree, SHAPE), self._runs).plain())
+        data = resolve_paths(drop_null_keys(tree, SHAPE), self._runs).plain()
+        return complete_scenario(data, gpu_defaults(tree))
 
     def _violations(self, tree: Node) -> list[Violation]:
         try:

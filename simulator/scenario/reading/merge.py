@@ -41,6 +41,8 @@ def merge(base: Node, over: Node, shape: Shape) -> Node:
 def _merge(base: Node, over: Node, shape: Shape) -> Node:
     if isinstance(over, Implied):
         return over if base.value is None else base
+    if isinstance(base, Implied) and base.value is None:
+        return base if over.value is None else over
     if shape.catalogue is not None:
         if isinstance(over.value, str):  # `all_reduce` replaces `ddp`
             base = _without_implied_options(base)

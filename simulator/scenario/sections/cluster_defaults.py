@@ -11,6 +11,12 @@ from simulator.registry import TOPOLOGIES
 from simulator.scenario.sections.devices import Device
 from simulator.units import BytesPerSecond, format_quantity
 
+PCIE_BANDWIDTH = {'v100': 16e9} | dict.fromkeys(
+    ('a100_40gb', 'a100_80gb', 'l40s', 'rtx_4090'), 32e9
+)
+"""Bytes per second and direction of 16 lanes. The other presets have PCIe 5.0."""
+PCIE_3, PCIE_5 = 16e9, 64e9
+
 
 def with_hardware_defaults(cluster: Any) -> Any:
     """Fill in the link latency, transport and NVLink that a `cluster` section leaves open.
@@ -25,7 +31,9 @@ def with_hardware_defaults(cluster: Any) -> Any:
         return cluster
     properties, filled = TOPOLOGIES.entry(name).properties, dict(cluster)
     link = cluster.get('link', {})
-    if properties.link_latency is not None and isinstance(link, Mapping):
+    # Only a wide-area topology keeps RDMA between its nodes under `tcp`.
+    leaves_rdma = properties.has_nvlink and properties.transport is None and _is_tcp(cluster)
+    if properties.link_latency is not None and isinstance(link, Mapping) and not leaves_rdma:
         filled['link'] = {'latency': properties.link_latency, **link}
     if properties.transport is not None and cluster.get('transport') is None:
         filled['transport'] = properties.transport
@@ -36,19 +44,25 @@ def with_hardware_defaults(cluster: Any) -> Any:
     return filled
 
 
+def _is_tcp(cluster: Mapping[str, Any]) -> bool:
+    transport = cluster.get('transport')
+    return transport == 'tcp' or (isinstance(transport, Mapping) and 'tcp' in transport)
+
+
 def _with_nvlink(written: Mapping[str, Any], device: Any) -> dict[str, Any]:
-    """Return a topology's options, with the GPU's NVLink bandwidth and domain as defaults."""
+    """Return a topology's options, with the GPU's link bandwidth and NVLink domain as defaults."""
     options = dict(written)
     try:
         profile = Device.model_validate(device).device_profile()
     except (ValueError, BosphorusError):  # reported when `cluster.device` is validated
-        return options
-    if profile is None:
-        return options
-    if not {'intra_node_bandwidth', 'box_bandwidth'} & options.keys():
-        bandwidth = format_quantity(profile.intra_node_bandwidth, BytesPerSecond)
-        options['intra_node_bandwidth'] = bandwidth
-    domain = NVLINK_DOMAIN.get(preset_name(profile.name) or '')
+        profile = None
+    preset = (preset_name(profile.name) if profile else None) or ''
+    bandwidth = profile.intra_node_bandwidth if profile else None
+    if options.get('intra_node_link') == 'pcie':
+        bandwidth = PCIE_BANDWIDTH.get(preset, PCIE_5) if preset else PCIE_3
+    if bandwidth and not {'intra_node_bandwidth', 'box_bandwidth'} & options.keys():
+        options['intra_node_bandwidth'] = format_quantity(bandwidth, BytesPerSecond)
+    domain = NVLINK_DOMAIN.get(preset)
     if domain and not {'gpus_per_node', 'per_box'} & options.keys():
         gpus = options.get('gpus_per_site', options.get('workers'))
         options['gpus_per_node'] = domain_gpus(domain, gpus) if isinstance(gpus, int) else domain

@@ -24,6 +24,7 @@ from simulator.learning.data.text import unknown
 from simulator.scenario.build.cluster import ClusterSetup, build_graph, uplinks_of
 from simulator.scenario.build.learning import load_dataset
 from simulator.scenario.build.setup import LearningSetup
+from simulator.scenario.checks.warnings.gpu_network import network_assumptions
 from simulator.scenario.inputs import input_files
 from simulator.scenario.schema import Cluster
 from simulator.scenario.spec import RunSpec
@@ -71,6 +72,7 @@ def cluster_reading(
     if world.deployment is not None and world.deployment.timing_only:
         notes.append('memory and the optimizer step of a timing-only run are those of Adam')
     notes += _links_between_sites(network)
+    notes += network_assumptions(graph, network)
     return {
         'nodes': dict(Counter(_role(node) for _, node in graph.nodes(data=True))),
         'links': len(network.source) // 2,

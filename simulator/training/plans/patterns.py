@@ -18,24 +18,13 @@ from simulator.cluster.cluster import LinkSettings
 from simulator.cluster.devices.profile import DeviceProfile
 from simulator.cluster.networking.network import Network
 from simulator.cluster.networking.routes import RouteTable
-from simulator.collectives.pipelined import rail_flows, ring_and_tree_latency
+from simulator.collectives.pipelined import link_efficiencies, rail_flows, ring_and_tree_latency
 from simulator.collectives.tuning import Links, Volume, call_volume, hop_seconds
 from simulator.learning.arrays import Floats, Integers
 from simulator.training.plans.costs import Call
 from simulator.training.plans.plan import Algorithm
 
 __all__ = ['Flows', 'GpuNetwork', 'Rings', 'Volume', 'padded_routes']
-
-
-def link_efficiencies(network: Network, profile: DeviceProfile) -> Floats:
-    """Return the fraction of each link's bandwidth that the device's collectives achieve."""
-    efficiency = np.full(len(network.source) // 2, profile.network_efficiency)
-    for edge, attributes in network.attributes.items():
-        if attributes.get('intra_node'):
-            efficiency[edge] = profile.intra_node_efficiency
-        elif attributes.get('wide_area'):
-            efficiency[edge] = 1.0
-    return np.repeat(efficiency, 2)
 
 
 class GpuNetwork:

@@ -11,15 +11,19 @@ import numpy as np
 from pydantic import BaseModel
 
 from simulator.cluster.selectors import nodes_named
-from simulator.collectives.pipelined import PipelinedAllReduce
+from simulator.collectives.pipelined import link_efficiencies
 from simulator.diagnostics.messages import Diagnostic
 from simulator.diagnostics.notices import warn
 from simulator.registry import CollectiveProperties
+from simulator.scenario.build.cluster import device_profile_of
+from simulator.scenario.checks.warnings.gpu_network import gpu_network_warnings
 from simulator.scenario.schema import Cluster, Link, Scenario
 from simulator.signatures import Choice
 from simulator.training import Experiment, RunInfo
 from simulator.training.plans.deployment import Deployment
 from simulator.training.run_info import nodes_with
+from simulator.units import Seconds, parse_quantity
+from topologies.boxes import RDMA_LATENCY
 
 MAX_OVERLAP_GAIN = 0.1  # fraction of the step time
 MAX_RATE_GAIN = 0.1  # fraction of the simulated time
@@ -36,6 +40,7 @@ def hardware_warnings(cluster: Cluster, info: RunInfo) -> Iterator[str]:
     if cluster.topology.properties.has_nvlink:
         yield from _unused_links(cluster, info.graph)
         yield from _nvlink_of_overrides(cluster, info)
+        yield from gpu_network_warnings(cluster, info)
 
 
 def _missing_overlap(deployment: Deployment) -> Iterator[str]:
@@ -67,22 +72,6 @@ def _missing_overlap(deployment: Deployment) -> Iterator[str]:
         )
 
 
-def single_ring_warnings(info: RunInfo) -> Iterator[str]:
-    """Yield a warning if `auto` is slow because it takes each site for one node."""
-    if info.graph is None or info.deployment is not None or info.workers < 2:
-        return
-    if not info.graph.graph.get('gpus_per_site'):
-        return
-    sharing = info.link_settings.sharing
-    if PipelinedAllReduce(info.graph, info.routes, sharing, None, info.hosts).is_limited_by_one_nic:
-        yield Diagnostic(
-            '`auto` runs one ring per site, over one network link per node. NCCL uses the links '
-            'of all GPUs, and would be faster here. Use `gpu_nodes` for a single site, or '
-            '`parallelism`, which uses every link.',
-            'approximate_costs',
-        )
-
-
 def selected_collectives(options: Mapping[str, Any]) -> Iterator[CollectiveProperties]:
     """Yield the properties of each collective that an option selects, at any nesting depth."""
     for value in options.values():
@@ -96,7 +85,7 @@ def selected_collectives(options: Mapping[str, Any]) -> Iterator[CollectivePrope
 def warn_of_nominal_rates(scenario: Scenario, experiment: Experiment) -> None:
     """Warn if the device's link efficiencies, which only `auto` applies, would slow the run."""
     info, training, device = experiment.info, scenario.training, scenario.cluster.device
-    profile, network = device.device_profile(), experiment.cluster.network
+    profile, network = device_profile_of(scenario.cluster), experiment.cluster.network
     describes_links = scenario.cluster.topology.properties.has_nvlink or not device.preset
     if profile is None or info.deployment is not None or not describes_links:
         return
@@ -104,8 +93,6 @@ def warn_of_nominal_rates(scenario: Scenario, experiment: Experiment) -> None:
     uses_auto = any(collective.simulated_as_flows for collective in collectives)
     if not collectives or uses_auto or 'bus_bandwidth' in training.properties.metrics:
         return  # a benchmark states this in its margins
-    from simulator.training.plans.patterns import link_efficiencies
-
     efficiency = link_efficiencies(network, profile)
     seconds = experiment.cluster.fabric.links['bytes'] / network.bandwidth
     gained = seconds * (1 / efficiency - 1)
@@ -119,15 +106,19 @@ def warn_of_nominal_rates(scenario: Scenario, experiment: Experiment) -> None:
         )
 
 
-def _is_set(link: Link, key: str) -> bool:
-    return bool(getattr(link, key) != Link.model_fields[key].default)
+def _is_set(cluster: Cluster, key: str) -> bool:
+    """Return whether a key of `cluster.link` differs from its default and from the topology's."""
+    defaults = [Link.model_fields[key].default]
+    if key == 'latency' and cluster.topology.properties.has_nvlink:
+        defaults.append(parse_quantity(RDMA_LATENCY, Seconds))
+    return getattr(cluster.link, key) not in defaults
 
 
 def _server_links_only(cluster: Cluster, graph: nx.Graph[int]) -> Iterator[str]:
     """Yield a warning if the topology leaves only the servers' links to `cluster.link`."""
     topology, servers = cluster.topology, set(nodes_with(graph, 'server'))
     for key in ('bandwidth', 'latency'):
-        if not _is_set(cluster.link, key):
+        if not _is_set(cluster, key):
             continue
         edges = [ends for *ends, data in graph.edges.data() if key not in data]
         if edges and all(servers.intersection(ends) for ends in edges) and _sets(graph, key):
@@ -158,7 +149,7 @@ def _unused_links(cluster: Cluster, graph: nx.Graph[int]) -> Iterator[str]:
     if len(switches) != 1 or nodes_with(graph, 'server'):
         return
     keys = ('bandwidth', 'upload', 'latency', 'loss', 'packet_loss')
-    paths = [f'`cluster.link.{key}`' for key in keys if _is_set(cluster.link, key)]
+    paths = [f'`cluster.link.{key}`' for key in keys if _is_set(cluster, key)]
     if paths:
         verb = 'has' if len(paths) == 1 else 'have'
         yield Diagnostic(

@@ -14,7 +14,6 @@ from simulator.scenario.checks.warnings.hardware import (
     hardware_warnings,
     link_options,
     selected_collectives,
-    single_ring_warnings,
 )
 from simulator.scenario.schema import Scenario
 from simulator.signatures import Choice
@@ -57,9 +56,6 @@ def warn_of_ineffective_settings(scenario: Scenario, info: RunInfo) -> None:
         warn(message, kind='no_effect')
     for message in hardware_warnings(scenario.cluster, info):
         warn(message)
-    if any(choice.simulated_as_flows for choice in selected_collectives(scenario.training.options)):
-        for message in single_ring_warnings(info):
-            warn(message)
 
 
 def _is_set(section: BaseModel, key: str) -> bool:

@@ -121,6 +121,8 @@ def _warn_of_heavy_loss(tcp: TcpModel) -> None:
 
 def _warn_of_high_rate(info: RunInfo, network: Network, tcp: TcpModel) -> None:
     """Warn if two hosts can exceed the rates that TCP was validated at, by a wide margin."""
+    if any(data.get('tcp_limit') for data in network.attributes.values()):
+        return  # the topology limits each machine to what its software achieves
     bandwidth = (info.deployment.network if info.deployment else network).bandwidth
     if bandwidth[tcp.links].max(initial=0.0) <= MAX_TCP_RATE:
         return
