@@ -23,4 +23,8 @@ OLD_BEHAVIOR: dict[str, Any] = {
     'cluster.overrides.devices.samples_per_second': None,
     'cluster.overrides.devices.step_time': None,
     'profiles:bert_base|bert_large.seq_length': 512,
+    'topologies:gpu_nodes.nic': 'per_gpu',
+    'topologies:gpu_nodes.intra_node_link': 'nvlink',
+    'topologies:gpu_nodes.pcie_efficiency': 0.3,
+    'topologies:gpu_nodes.tcp_bandwidth': '18 Gb/s',  # a correction of runs with `transport: tcp`
 }
