@@ -53,6 +53,8 @@ class Devices:
         `speed` is specific to the model.
     measured : array of bool, shape (hosts,), optional
         The devices whose `speed` comes from a measured training step.
+    memory_bandwidth : array, shape (hosts,), optional
+        In bytes per second; infinity for a device without a GPU preset or profile.
     """
 
     speed: Floats
@@ -62,6 +64,7 @@ class Devices:
     profile: DeviceProfile | None = None
     vector_speed: Floats | None = None
     measured: NDArray[np.bool_] | None = None
+    memory_bandwidth: Floats | None = None
 
 
 @dataclass(frozen=True)

@@ -17,7 +17,18 @@ from typing import Any
 
 __all__ = ['OLD_BEHAVIOR']
 
+_COMPRESSING = (
+    'parameter_server|all_reduce|fedavg|fedprox|scaffold|fednova|fedbuff|ditto|hierarchical_fedavg|'
+    'gossip|guanyu|diloco|streaming_diloco|decoupled_diloco|sparse_loco|demo|noloco|'
+    'moshpit|gauntlet'
+)
+
 OLD_BEHAVIOR: dict[str, Any] = {
+    **{
+        f'training:{algorithms}.{option}': None
+        for algorithms in (_COMPRESSING, '*')
+        for option in ('encode_time', 'decode_time')
+    },
     'cluster.device.samples_per_second': None,
     'cluster.device.step_time': None,
     'cluster.overrides.devices.samples_per_second': None,

@@ -130,8 +130,8 @@ class Compressor(NamedTuple):
         ``(d, step) -> k``: the number of values in the packet of *step* (0, 1, ...), or None if it
         is data-dependent.
     flops : callable
-        ``d -> flops`` to compress one vector, at one operation per entry and pass. Decoding writes
-        each entry once and is not counted.
+        ``d -> flops`` to compress one vector, at one operation per entry and pass. Decoding is not
+        counted. A GPU preset also uses the passes that `CompressorProperties` declares.
     promises : Promises
     stack : callable, optional
         A faster, batched `apply` for many senders, with bitwise identical results: ``(vectors (W,

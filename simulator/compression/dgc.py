@@ -47,6 +47,8 @@ def _unfit_dgc(**_: Any) -> str:
         'update': 'Entries are selected from the whole vector. The paper selects them per layer.',
         'defaults': 'There is no warmup and no clipping unless `warmup` and `clip` are set.',
     },
+    encode_passes=76,
+    decode_passes=7,
 )
 @accepts_aliases
 def dgc(

@@ -35,6 +35,8 @@ class EstimateState(NamedTuple):
             "holds gradients, as in PowerSGD's paper. It then shrinks with the learning rate."
         )
     },
+    encode_passes=6,
+    decode_passes=0,
 )
 def error_feedback(inner: Compressor, *, decay: Annotated[float, Gt(0), Le(1)] = 1.0) -> Compressor:
     """Error feedback: add the accumulated compression error to the next vector.
@@ -125,6 +127,8 @@ def scale_residual(state: State, factor: float) -> State:
             'if that is smaller. The paper assumes that every packet arrives.'
         ),
     },
+    encode_passes=6,
+    decode_passes=3,
 )
 def ef21(inner: Compressor) -> Compressor:
     """EF21: compress the difference between the vector and the receivers' estimate of it.

@@ -95,7 +95,7 @@ class Frequencies:
         return np.concatenate(parts)
 
 
-@CompressorProperties(stage='selection', biased=True)
+@CompressorProperties(stage='selection', biased=True, encode_passes=25, decode_passes=11)
 @accepts_aliases
 def dct(
     *, side: Annotated[int, Ge(2), Le(256)] = 64, k: Annotated[int, Ge(1), Alias(was='count')] = 32

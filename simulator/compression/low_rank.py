@@ -31,7 +31,15 @@ class LowRankState(NamedTuple):
     rights: tuple[Matrix | None, ...]
 
 
-@CompressorProperties(stage='selection', exchange='merge', needs_whole_layers=True, biased=True)
+@CompressorProperties(
+    stage='selection',
+    exchange='merge',
+    needs_whole_layers=True,
+    biased=True,
+    encode_passes=2,
+    decode_passes=1,
+    launch_seconds=3e-4,
+)
 def powersgd(shapes: Shapes, *, rank: Annotated[int, Ge(1)] = 2) -> Compressor:
     """PowerSGD: send each weight matrix as a product of two low-rank factors.
 

@@ -43,7 +43,9 @@ def check_amount(
         )
 
 
-@CompressorProperties(stage='selection', valid=check_amount, biased=True)
+@CompressorProperties(
+    stage='selection', valid=check_amount, biased=True, encode_passes=21, decode_passes=7
+)
 @accepts_aliases
 def top_k(
     *,
@@ -136,7 +138,9 @@ def _unfit_random_k(*, scaled: bool, **_: Any) -> str:
     return 'random_k scales the entries by d/k. Set `scaled: false`.' if scaled else ''
 
 
-@CompressorProperties(stage='selection', valid=check_amount, unfit=_unfit_random_k)
+@CompressorProperties(
+    stage='selection', valid=check_amount, unfit=_unfit_random_k, encode_passes=12, decode_passes=7
+)
 @accepts_aliases
 def random_k(
     *,
@@ -191,7 +195,7 @@ def random_k(
     return Compressor(no_state, apply, Sparse(), kept, flops=flops, promises=promises)
 
 
-@CompressorProperties(stage='selection', biased=True)
+@CompressorProperties(stage='selection', biased=True, encode_passes=12, decode_passes=7)
 def threshold(*, value: Annotated[float, Gt(0)]) -> Compressor:
     """Send the entries whose magnitude is at least *value*.
 

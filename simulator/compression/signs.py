@@ -50,7 +50,13 @@ class Signs:
 
 
 # Scattering is signSGD's majority vote. Its second rounding would bypass error feedback.
-@CompressorProperties(exchange='scatter', exchange_with_feedback='gather', biased=True)
+@CompressorProperties(
+    exchange='scatter',
+    exchange_with_feedback='gather',
+    biased=True,
+    encode_passes=28,
+    decode_passes=30,
+)
 @accepts_aliases
 def sign(*, chunk_size: Annotated[Chunk, Alias(was='chunk')] = 'whole') -> Compressor:
     """Scaled signSGD: send one sign bit per entry, and the mean magnitude as a scale.

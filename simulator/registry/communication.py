@@ -121,6 +121,11 @@ class CompressorProperties(Properties):
     biased : bool
         Whether it distorts each worker's update in its own way, so that without error feedback
         training on non-IID data settles away from the optimum. Such a run warns.
+    encode_passes, decode_passes : float
+        Its cost on a GPU: the passes over memory, of 4 bytes per entry, to encode a vector and to
+        decode one. The defaults were measured for a quantizer that is written in PyTorch.
+    launch_seconds : float
+        For a low-rank method, the fixed time on a GPU per matrix and unit of rank.
     """
 
     stage: Literal['selection', 'code', 'wrapper'] = 'code'
@@ -132,6 +137,9 @@ class CompressorProperties(Properties):
     applies_momentum: bool = False
     needs_whole_layers: bool = False
     biased: bool = False
+    encode_passes: float = 32.0
+    decode_passes: float = 3.0
+    launch_seconds: float = 0.0
 
 
 COMPRESSORS = Catalogue(

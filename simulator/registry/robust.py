@@ -69,6 +69,9 @@ class RuleProperties(Properties):
         The properties that the rule guarantees. By default, it guarantees none.
     flops : callable
         ``(n, d, **options) -> float``: the FLOP count for n vectors of dimension d.
+    memory_accesses : callable, optional
+        ``(n, d, **options) -> float``: the entries that it reads or writes, which set its time
+        on a GPU. The default is one per FLOP, which is too many for matrix products.
     needs : str
         The condition on n for f Byzantine vectors, such as ``'n >= 2f + 3'``.
     constant : callable, optional
@@ -100,6 +103,7 @@ class RuleProperties(Properties):
     check: Callable[..., Iterable[str]] = yield_nothing
     promises: Promises = Promises(False, False, False, False)
     flops: Callable[..., float] = lambda n, d, **_: 0.0
+    memory_accesses: Callable[..., float] | None = None
     needs: str = ''
     constant: Callable[..., float | None] | None = None
     uses: tuple[str, ...] = ()

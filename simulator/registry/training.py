@@ -422,6 +422,8 @@ class MixProperties(Properties):
     ----------
     flops : callable
         ``(n, d, **options) -> float``: the FLOP count for n models of d parameters.
+    memory_accesses : callable, optional
+        ``(n, d, **options) -> float``: the entries that it reads or writes; see `RuleProperties`.
     rule : callable
         ``(**options) -> Choice``: the underlying aggregation rule, if any. Its requirements and
         guarantees then apply to the peers.
@@ -443,6 +445,7 @@ class MixProperties(Properties):
     """
 
     flops: Callable[..., float] = lambda n, d, **_: 0.0
+    memory_accesses: Callable[..., float] | None = None
     rule: Callable[..., Any] = lambda **_: None
     outcome: Callable[..., Any] | None = not_inherited(default=None)  # noqa: RUF009 - a field
     check: Callable[..., Iterable[str]] = yield_nothing

@@ -75,6 +75,12 @@ class Settings:
         sent later. In an all-reduce, this requires error_feedback.
     compression_down : list of compressors
         Compressors applied to the vectors that servers send.
+    encode_time : time, optional
+        Measured time to compress one whole gradient of the simulated model. By default, it follows
+        from the memory bandwidth of a GPU preset, or from the speed of any other device.
+    decode_time : time, optional
+        Measured time to decode each whole gradient that a node receives. By default, it follows
+        from the memory bandwidth of a GPU preset, and is zero on any other device.
     exchange : {'auto', 'gather', 'merge', 'scatter'}
         How an all-reduce handles compressed vectors. With `gather`, every member receives all
         packets. With `merge`, packets are summed at each hop. With `scatter`, each member decodes
@@ -137,6 +143,8 @@ class Settings:
     bucket_timing: Literal['layers', 'even'] | None = None
     compression: Compression = field(default_factory=list)
     compression_down: Compression = field(default_factory=list)
+    encode_time: Annotated[Seconds, Ge(0)] | None = None
+    decode_time: Annotated[Seconds, Ge(0)] | None = None
     exchange: Literal['auto', 'gather', 'merge', 'scatter'] = 'auto'
     sparse_average: Literal['all', 'senders'] = 'all'
     timeout: Annotated[Seconds, Gt(0)] | None = None
@@ -197,6 +205,7 @@ class Settings:
 
 
 DEFAULTS = Settings()
+COMPRESSION_TIMES = ('encode_time', 'decode_time')
 BUCKET_OPTIONS = ('buckets', 'bucket_cap_mb', 'bucket_timing')
 
 NEEDS: dict[str, tuple[str, ...]] = {
@@ -205,7 +214,10 @@ NEEDS: dict[str, tuple[str, ...]] = {
     'sparse_average': ('aggregate', 'all_reduce'),
     'worker_momentum': ('contribution', 'gradient', 'train'),
     'server_optimizer': ('apply',),
-    'compression': ('send', 'ask', 'all_reduce', 'all_gather', 'broadcast'),
+    **dict.fromkeys(
+        ('compression', *COMPRESSION_TIMES),
+        ('send', 'ask', 'all_reduce', 'all_gather', 'broadcast'),
+    ),
     'compression_down': ('servers',),
     'timeout': ('collect', 'ask', 'all_reduce', 'all_gather', 'reduce_scatter', 'broadcast'),
     **dict.fromkeys(('local_steps', 'local_growth'), ('contribution', 'train')),
@@ -271,6 +283,8 @@ def common_options(
             'share. Rename your option.'
         )
     omitted = {*own, *properties.without}
+    if 'compression' in properties.without:
+        omitted.update(COMPRESSION_TIMES)
     if properties.steps_option:
         omitted |= {'local_steps', 'local_growth'}
     declared = None if calls is None else set[str]().union(*calls.values())

@@ -33,6 +33,7 @@ OPTIONS_NOT_TESTED = {
     'It places the parts of a split model, which does not change the gradient.': {
         *('schedule', 'layers', 'devices', 'neighbors', 'split', 'gather', 'data_parallel'),
     },
+    'It changes only how long a compressor takes.': {'encode_time', 'decode_time'},
     'It changes when the buckets of `buckets` are sent.': {'bucket_cap_mb', 'bucket_timing'},
     'It selects the behavior of earlier releases, which `tests/papers` checks.': {
         *('divide_by', 'normalize'),

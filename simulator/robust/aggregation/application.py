@@ -12,6 +12,7 @@ from simulator.diagnostics.notices import warn
 from simulator.registry import Promises, RuleProperties
 from simulator.registry.robust import RULE_INPUTS
 from simulator.robust.aggregation.context import ALONE, Context
+from simulator.robust.aggregation.costs import count_accesses
 from simulator.robust.aggregation.received import clean_vectors, stack_vectors
 from simulator.robust.aggregation.rule import Outcome, Rule
 from simulator.robust.arrays import Indices, Vector, Vectors
@@ -215,6 +216,12 @@ def flops(choice: RuleChoice, n: int, d: int) -> float:
     The result is 0 if a plug-in does not declare its cost.
     """
     return choice.properties.flops(n, d, **choice.options)
+
+
+def memory_accesses(choice: Choice, n: int, d: int) -> float:
+    """Return the entries that a rule or a gossip rule reads or writes for n vectors of length d."""
+    properties = choice.properties
+    return count_accesses(properties.flops, properties.memory_accesses, n, d, **choice.options)
 
 
 def constant(choice: RuleChoice, n: int, byzantine: int) -> float | None:

@@ -8,7 +8,7 @@ import numpy as np
 from annotated_types import Ge
 
 from simulator.robust.aggregation.constants import brute_constant
-from simulator.robust.aggregation.costs import brute_flops
+from simulator.robust.aggregation.costs import brute_flops, passes_per_vector
 from simulator.robust.aggregation.diameter import least_diameter
 from simulator.robust.aggregation.distances import squared_distances
 from simulator.robust.aggregation.mean import average
@@ -16,7 +16,12 @@ from simulator.robust.aggregation.rule import Needs, Outcome, rule
 from simulator.robust.arrays import Vectors
 
 
-@rule(needs=Needs(2, 1), flops=brute_flops, constant=brute_constant)
+@rule(
+    needs=Needs(2, 1),
+    flops=brute_flops,
+    memory_accesses=passes_per_vector(2),
+    constant=brute_constant,
+)
 def brute(vectors: Vectors, *, f: Annotated[int, Ge(0)]) -> Outcome:
     """Average the n - f vectors with the smallest diameter (minimum diameter averaging, MDA).
 

@@ -10,7 +10,7 @@ from annotated_types import Ge
 
 from simulator.robust.aggregation.constants import bulyan_constant
 from simulator.robust.aggregation.coordinatewise import median, near_median
-from simulator.robust.aggregation.costs import bulyan_flops
+from simulator.robust.aggregation.costs import bulyan_accesses, bulyan_flops
 from simulator.robust.aggregation.diameter import least_diameter
 from simulator.robust.aggregation.distances import coordinates, distances_to, squared_distances
 from simulator.robust.aggregation.geometric_median import median_weights
@@ -23,7 +23,9 @@ Nearest = Callable[[Indices], int]
 """``remaining rows -> position`` of the one that is closest to their aggregate."""
 
 
-@rule(needs=Needs(4, 3), flops=bulyan_flops, constant=bulyan_constant)
+@rule(
+    needs=Needs(4, 3), flops=bulyan_flops, memory_accesses=bulyan_accesses, constant=bulyan_constant
+)
 def bulyan(vectors: Vectors, *, f: Annotated[int, Ge(0)], over: Inner = 'krum') -> Outcome:
     """Bulyan: select n - 2f vectors, then average each coordinate around its median.
 

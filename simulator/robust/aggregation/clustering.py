@@ -12,7 +12,7 @@ from annotated_types import Ge
 
 from simulator.registry import Promises
 from simulator.robust.aggregation.context import Context
-from simulator.robust.aggregation.costs import pair_flops
+from simulator.robust.aggregation.costs import pair_flops, passes_per_vector
 from simulator.robust.aggregation.rule import Needs, Outcome, rule
 from simulator.robust.aggregation.similarity import clipped_mean, cosines, norms_of
 from simulator.robust.arrays import Indices, Matrix, Vector, Vectors, column_blocks
@@ -56,6 +56,7 @@ def _model_distances(model: Vector, updates: Vectors, scale: float) -> Matrix:
 @rule(
     needs=Needs(2, 1),
     flops=_flops,
+    memory_accesses=passes_per_vector(5),
     promises=Promises(
         translation_equivariant=False, scale_equivariant=False, returns_unanimous=False
     ),
@@ -128,6 +129,7 @@ def _majority_cluster(distances: Matrix) -> Indices:
 @rule(
     needs=Needs(2, 1),
     flops=_flops,
+    memory_accesses=passes_per_vector(5),
     promises=PROMISES,
     problems=partial(_needs_sklearn, 'clipped_clustering'),
     uses=('state',),

@@ -1,7 +1,8 @@
-"""FLOP counts of Krum, Brute, Bulyan and the medians, for n vectors of dimension d."""
+"""FLOP counts and memory accesses of aggregation rules, for n vectors of dimension d."""
 
 from __future__ import annotations
 
+from collections.abc import Callable
 from typing import Any
 
 import numpy as np
@@ -32,3 +33,33 @@ def bulyan_flops(n: int, d: int, *, f: int, over: str = 'krum') -> float:
     picks = n - 2 * f
     inner = sorting_flops(n, d) + 3.0 * n * d if over == 'median' else float(n * n)
     return pair_flops(n, d) + picks * inner + sorting_flops(picks, d)
+
+
+def passes_per_vector(passes: float) -> Callable[..., float]:
+    """Return the `memory_accesses` of a rule that makes *passes* passes over each vector.
+
+    The pairwise distances are one matrix product, which takes one pass.
+    """
+    return lambda n, d, **_: float(passes * n * d)
+
+
+def bulyan_accesses(n: int, d: int, *, f: int, over: str = 'krum') -> float:
+    """Return the memory accesses of Bulyan: one pass for the distances, and one per other FLOP."""
+    return n * d + bulyan_flops(n, d, f=f, over=over) - pair_flops(n, d)
+
+
+def count_accesses(
+    flops: Callable[..., float],
+    declared: Callable[..., float] | None,
+    /,
+    n: int,
+    d: int,
+    **options: Any,
+) -> float:
+    """Return the *declared* memory accesses, or else one per FLOP that grows with d.
+
+    Every rule reads its vectors at least once.
+    """
+    if declared is not None:
+        return declared(n, d, **options)
+    return max(flops(n, d, **options) - flops(n, 0, **options), float(n * d))

@@ -10,7 +10,7 @@ from annotated_types import Ge, Gt
 
 from simulator.diagnostics.messages import too_few_vectors
 from simulator.registry import Promises
-from simulator.robust.aggregation.costs import pair_flops
+from simulator.robust.aggregation.costs import pair_flops, passes_per_vector
 from simulator.robust.aggregation.distances import coordinates
 from simulator.robust.aggregation.mean import average, weighted_sum
 from simulator.robust.aggregation.rule import Context, Needs, Outcome, rule
@@ -22,7 +22,7 @@ def _caf_flops(n: int, d: int, *, f: int) -> float:
     return pair_flops(n, d) + 10.0 * n**3 * (2 * f + 1) + 2.0 * n * d
 
 
-@rule(needs=Needs(2, 1), flops=_caf_flops)
+@rule(needs=Needs(2, 1), flops=_caf_flops, memory_accesses=passes_per_vector(2))
 def caf(vectors: Vectors, *, f: Annotated[int, Ge(0)]) -> Vector:
     """Downweight outliers along the top eigenvector (covariance-bound-agnostic filter, CAF).
 
@@ -111,6 +111,7 @@ def _dnc_flops(n: int, d: int, *, iterations: int = 1, sample: int = 10_000, **_
 @rule(
     needs=Needs(2, 1),
     flops=_dnc_flops,
+    memory_accesses=passes_per_vector(1),
     # Coordinates are sampled, and a Byzantine vector among the inliers may remain.
     promises=Promises(returns_unanimous=False),
     problems=_dnc_problems,

@@ -7,7 +7,7 @@ import numpy as np
 from simulator.diagnostics.notices import warn
 from simulator.registry import Promises
 from simulator.robust.aggregation.context import Context
-from simulator.robust.aggregation.costs import pair_flops
+from simulator.robust.aggregation.costs import pair_flops, passes_per_vector
 from simulator.robust.aggregation.mean import weighted_sum
 from simulator.robust.aggregation.rule import Outcome, rule
 from simulator.robust.aggregation.similarity import cosines
@@ -17,6 +17,7 @@ from simulator.robust.arrays import Matrix, Vector, Vectors
 @rule(
     needs=None,
     flops=lambda n, d: pair_flops(n, d) + 3.0 * n * d,
+    memory_accesses=passes_per_vector(5),
     promises=Promises(translation_equivariant=False, returns_unanimous=False),
     uses=('senders', 'state'),
     on_updates=True,

@@ -9,7 +9,7 @@ from annotated_types import Gt, Lt
 
 from simulator.registry import Promises
 from simulator.robust.aggregation.constants import geometric_median_constant
-from simulator.robust.aggregation.costs import geometric_median_flops
+from simulator.robust.aggregation.costs import geometric_median_flops, passes_per_vector
 from simulator.robust.aggregation.distances import coordinates, distances_to
 from simulator.robust.aggregation.mean import weighted_sum
 from simulator.robust.aggregation.rule import Context, Needs, rule
@@ -24,6 +24,7 @@ GAP = 1e-6
 @rule(
     needs=Needs(2, 1),
     flops=geometric_median_flops,
+    memory_accesses=passes_per_vector(2),
     constant=geometric_median_constant,
     promises=Promises(weighted_by_samples=True),
 )

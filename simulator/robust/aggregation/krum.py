@@ -10,7 +10,7 @@ from annotated_types import Ge
 
 from simulator.diagnostics.messages import too_few_vectors
 from simulator.robust.aggregation.constants import krum_constant
-from simulator.robust.aggregation.costs import pair_flops
+from simulator.robust.aggregation.costs import pair_flops, passes_per_vector
 from simulator.robust.aggregation.distances import squared_distances
 from simulator.robust.aggregation.mean import average
 from simulator.robust.aggregation.rule import Needs, Outcome, rule
@@ -19,7 +19,7 @@ from simulator.robust.arrays import Indices, Matrix, Vector, Vectors
 KRUM = Needs(2, 3)
 
 
-@rule(needs=KRUM, flops=pair_flops, constant=krum_constant)
+@rule(needs=KRUM, flops=pair_flops, memory_accesses=passes_per_vector(1), constant=krum_constant)
 def krum(vectors: Vectors, *, f: Annotated[int, Ge(0)]) -> Outcome:
     """Krum: select the vector with the smallest sum of squared distances to its neighbors.
 
@@ -112,7 +112,13 @@ def _multi_krum_constant(n: int, *, f: int, keep: int | None = None) -> float | 
     return krum_constant(n, f=f) if keep is None or keep <= n - f - 2 else None
 
 
-@rule(needs=KRUM, flops=pair_flops, constant=_multi_krum_constant, problems=_keep_fits)
+@rule(
+    needs=KRUM,
+    flops=pair_flops,
+    memory_accesses=passes_per_vector(2),
+    constant=_multi_krum_constant,
+    problems=_keep_fits,
+)
 def multi_krum(
     vectors: Vectors, *, f: Annotated[int, Ge(0)], keep: Annotated[int, Ge(1)] | None = None
 ) -> Outcome:

@@ -12,7 +12,7 @@ import numpy as np
 from annotated_types import Ge
 from numpy.typing import NDArray
 
-from simulator.robust.aggregation.costs import pair_flops
+from simulator.robust.aggregation.costs import pair_flops, passes_per_vector
 from simulator.robust.aggregation.distances import coordinates
 from simulator.robust.aggregation.mean import average
 from simulator.robust.aggregation.rule import Needs, Outcome, rule
@@ -104,7 +104,13 @@ def _largest_scatter(projections: Matrix, masks: NDArray[np.bool_]) -> Vector:
     return np.asarray(scatter.max(axis=0))
 
 
-@rule(needs=Needs(2, 1), flops=_flops, problems=_size_problems, fixed_flops=True)
+@rule(
+    needs=Needs(2, 1),
+    flops=_flops,
+    memory_accesses=passes_per_vector(2),
+    problems=_size_problems,
+    fixed_flops=True,
+)
 def smea(vectors: Vectors, *, f: Annotated[int, Ge(0)]) -> Outcome:
     """SMEA: average the n - f vectors whose covariance has the smallest top eigenvalue.
 

@@ -10,6 +10,8 @@ from simulator.diagnostics.messages import add_prefix
 from simulator.registry import Promises
 from simulator.robust.aggregation.application import flops as flops_of
 from simulator.robust.aggregation.application import inputs_of, problems, tolerance
+from simulator.robust.aggregation.application import memory_accesses as accesses_of
+from simulator.robust.aggregation.costs import count_accesses
 from simulator.robust.aggregation.rule import Flops, Needs, Outcome, Rule
 from simulator.robust.arrays import Vector
 from simulator.signatures import Choice
@@ -30,9 +32,12 @@ class Wrapper(Rule):
         flops: Flops,
         passes: Callable[..., int],
         keeps_senders: bool = True,
+        memory_accesses: Flops | None = None,
     ):
         super().__init__(function, needs, promises, self._both, None, None, False)
+        self.properties = replace(self.properties, memory_accesses=self._accesses_of_both)
         self._own_flops = flops
+        self._own_accesses = memory_accesses
         self._passes = passes
         self._keeps_senders = keeps_senders
 
@@ -61,6 +66,10 @@ class Wrapper(Rule):
         inner = self._passes(n, **options)
         return self._own_flops(n, d, **options) + flops_of(rule, inner, d)
 
+    def _accesses_of_both(self, n: int, d: int, *, rule: Choice, **options: Any) -> float:
+        own = count_accesses(self._own_flops, self._own_accesses, n, d, **options)
+        return own + accesses_of(rule, self._passes(n, **options), d)
+
 
 def wrapper(
     *,
@@ -69,6 +78,7 @@ def wrapper(
     promises: Promises | None = None,
     passes: Callable[..., int] = lambda n, **_: n,
     keeps_senders: bool = True,
+    memory_accesses: Flops | None = None,
     **properties: Any,
 ) -> Callable[[Callable[..., Vector | Outcome]], Wrapper]:
     """Return a decorator that defines a `Wrapper`, which preprocesses vectors for an inner rule.
@@ -85,12 +95,16 @@ def wrapper(
         ``(n, **options)``: the number of vectors that the inner rule gets.
     keeps_senders : bool
         Whether each vector that the inner rule gets still belongs to one sender.
+    memory_accesses : callable, optional
+        The wrapper's own memory accesses; see `RuleProperties`.
     **properties
         Further fields of `RuleProperties`.
     """
 
     def decorate(function: Callable[..., Vector | Outcome]) -> Wrapper:
-        result = Wrapper(function, needs, promises or Promises(), flops, passes, keeps_senders)
+        result = Wrapper(
+            function, needs, promises or Promises(), flops, passes, keeps_senders, memory_accesses
+        )
         result.properties = replace(result.properties, **properties)
         return result
 

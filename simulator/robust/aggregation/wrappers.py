@@ -10,6 +10,7 @@ from annotated_types import Ge, Gt
 
 from simulator.registry import RULES, Promises
 from simulator.robust.aggregation.application import outcome
+from simulator.robust.aggregation.costs import passes_per_vector
 from simulator.robust.aggregation.distances import squared_distances
 from simulator.robust.aggregation.mean import weighted_sum
 from simulator.robust.aggregation.rule import Context, Needs, Outcome
@@ -18,7 +19,9 @@ from simulator.robust.arrays import Matrix, Vector, Vectors
 from simulator.signatures import Choice
 
 
-@wrapper(needs=Needs(2, 1), flops=lambda n, d, **_: 3.0 * n * n * d)
+@wrapper(
+    needs=Needs(2, 1), flops=lambda n, d, **_: 3.0 * n * n * d, memory_accesses=passes_per_vector(3)
+)
 def nearest_neighbor_mixing(
     vectors: Vectors,
     context: Context,

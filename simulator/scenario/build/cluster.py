@@ -275,7 +275,12 @@ def build_devices(cluster: Cluster, graph: nx.Graph[int], seeds: Seeds) -> Devic
                 rng = seeds.stream('override', device=name, quantity=quantity)
                 values[quantity][chosen] = sample_values(value, rng, len(chosen))
     kinds = _device_types(cluster, hosts, seeds)
-    return Devices(**values, kinds=kinds, profile=device_profile_of(cluster))
+    return Devices(
+        **values,
+        kinds=kinds,
+        profile=device_profile_of(cluster),
+        memory_bandwidth=_memory_bandwidths(cluster, hosts),
+    )
 
 
 def device_profile_of(cluster: Cluster) -> DeviceProfile | None:
@@ -292,6 +297,16 @@ def device_profile_of(cluster: Cluster) -> DeviceProfile | None:
     if profile is not None and isinstance(memory, float):
         return replace(profile, memory=memory)
     return profile
+
+
+def _memory_bandwidths(cluster: Cluster, hosts: int) -> Floats:
+    """Return the memory bandwidth of each device, or infinity if it has no preset or profile."""
+    profile = cluster.device.device_profile()
+    bandwidths = np.full(hosts, np.inf if profile is None else profile.memory_bandwidth)
+    for name, override in cluster.overrides.devices.items():
+        if profile := override.device_profile():
+            bandwidths[nodes_named(name, hosts, 'device')] = profile.memory_bandwidth
+    return bandwidths
 
 
 def _device_types(cluster: Cluster, hosts: int, seeds: Seeds) -> tuple[str, ...]:

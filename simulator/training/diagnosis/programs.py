@@ -9,7 +9,7 @@ from simulator.compression import default_exchange
 from simulator.diagnostics.messages import Diagnostic
 from simulator.robust.aggregation.application import is_mean
 from simulator.training.diagnosis.counters import Counters
-from simulator.training.options import BUCKET_OPTIONS, NEEDS, Settings, is_set
+from simulator.training.options import BUCKET_OPTIONS, COMPRESSION_TIMES, NEEDS, Settings, is_set
 from simulator.training.runtime.execution.state import Roster
 from simulator.training.usage import Usage
 
@@ -37,7 +37,8 @@ BYPASSED = {
 
 def ineffective_options(settings: Settings, usage: Usage, roster: Roster) -> Iterator[str]:
     """Yield a warning for each shared option that is set in the scenario but had no effect."""
-    for option in NEEDS:
+    yield from _unused_times(settings, usage)
+    for option in (name for name in NEEDS if name not in COMPRESSION_TIMES):
         is_default = not is_set(option, getattr(settings, option))
         if option == 'exchange':  # `auto` has been resolved
             automatic = default_exchange(settings.compression)
@@ -61,6 +62,15 @@ def ineffective_options(settings: Settings, usage: Usage, roster: Roster) -> Ite
             '`node.all_reduce` used the mean.',
             'no_effect',
         )
+
+
+def _unused_times(settings: Settings, usage: Usage) -> Iterator[str]:
+    """Yield a warning for each measured time of compression in a run that compressed nothing."""
+    if usage.applied.isdisjoint({'compression', 'compression_down'}):
+        for option in COMPRESSION_TIMES:
+            if getattr(settings, option) is not None:
+                message = f'`{option}` {NO_EFFECT}, because no vector was compressed.'
+                yield Diagnostic(message, 'no_effect')
 
 
 def _why_unused(option: str, settings: Settings, usage: Usage, roster: Roster) -> str:

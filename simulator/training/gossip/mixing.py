@@ -33,6 +33,7 @@ from simulator.robust.aggregation import (
     outcome,
     problems,
 )
+from simulator.robust.aggregation.application import memory_accesses
 from simulator.robust.aggregation.distances import distances_to
 from simulator.robust.aggregation.mean import average, weighted_sum
 from simulator.robust.aggregation.similarity import clip_factors, norms_of
@@ -328,6 +329,7 @@ def _by_rule(own: Floats, received: Sequence[Floats], context: Context, rule: Ch
 
 @MixProperties(
     flops=lambda n, d, *, rule: flops(rule, n, d),
+    memory_accesses=lambda n, d, *, rule: memory_accesses(rule, n, d),
     rule=lambda *, rule: rule,
     outcome=_by_rule,
     rule_is_general=True,
@@ -411,6 +413,7 @@ def from_aggregation_rule(name: str, summary: str, **properties: Any) -> Callabl
     mix.__module__ = rule.function.__module__
     declared: dict[str, Any] = {
         'flops': rule.properties.flops,
+        'memory_accesses': rule.properties.memory_accesses,
         'rule': choice,
         'outcome': with_selection,
     }

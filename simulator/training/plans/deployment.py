@@ -124,12 +124,15 @@ class Deployment:
             return rates
 
         speed, reduce = pooled(self.devices.speed), pooled(self.devices.reduce)
+        memory_bandwidth = self.devices.memory_bandwidth
+        if memory_bandwidth is not None:
+            memory_bandwidth = pooled(memory_bandwidth)
         bandwidth = self.stripes.bandwidth(self.network.bandwidth, self.network.loss)
         network = replace(self.network, bandwidth=bandwidth, tcp=self.grouped_tcp)
         return (
             grouped_graph(graph, size),
             network,
-            replace(self.devices, speed=speed, reduce=reduce),
+            replace(self.devices, speed=speed, reduce=reduce, memory_bandwidth=memory_bandwidth),
         )
 
     @cached_property

@@ -127,7 +127,13 @@ class Runtime:
                 settings.mixing,
             )
         self.channel = Channel(
-            experiment, settings, self.graph, self.initial, self.value_attacks, self.usage
+            experiment,
+            settings,
+            self.graph,
+            self.initial,
+            self.value_attacks,
+            self.usage,
+            self.costs,
         )
 
     def _build_scoring(self) -> None:

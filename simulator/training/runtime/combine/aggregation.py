@@ -15,6 +15,7 @@ from simulator.diagnostics.errors import AlgorithmError, StalledError, as_senten
 from simulator.learning.arrays import Floats
 from simulator.registry import RULES
 from simulator.robust.aggregation import ALONE, Context, flops, problems, unwrap_rules
+from simulator.robust.aggregation.application import memory_accesses
 from simulator.robust.arrays import Indices
 from simulator.signatures import Choice
 from simulator.training.experiment import Experiment
@@ -108,6 +109,7 @@ class Aggregation:
         optimizer = settings.server_optimizer
         self.server_lr = float(optimizer.options.get('lr', 1.0)) if optimizer else 1.0
         self.flops = cache(self._flops)
+        self.accesses = cache(memory_accesses)
         self._problem = cache(lambda choice, count: next(problems(choice, count), ''))
         self.last_count = 0
         self.sparse_form = settings.averaged_over_senders
@@ -256,28 +258,31 @@ class Aggregation:
         own_rule = None if rule is None else RULES.read(rule)
         choice = own_rule or self.choice
         if node.byzantine and (count == 1 or self._problem(choice, count)):  # attacker did not wait
-            return self._charge(node, 0.0, 'mean', operands.vectors[0])
+            return self._charge(node, 0.0, 0.0, 'mean', operands.vectors[0])
         if weights is not None and self._takes_weighted_mean(own_rule, weights, operands.vectors):
             return self._weighted_mean(node, operands, weights)
         factors = self._factors(weights, own_rule, operands.contributions)
         return self._run_rule(node, operands, factors, own_rule)
 
-    def _charge(self, node: NodeState, cost: float, label: str, result: Vector) -> Work:
-        """Keep *node* busy for *cost* FLOPs, and then return *result* to its program."""
-        return self._costs.vector_operations(node, cost, label, 'aggregate', result)
+    def _charge(
+        self, node: NodeState, flops: float, accesses: float, label: str, result: Vector
+    ) -> Work:
+        """Keep *node* busy for *flops* and memory *accesses*, and then return *result*."""
+        return self._costs.vector_operations(node, flops, label, 'aggregate', result, accesses)
 
     def _mean_of_one(self, node: NodeState, message: Message, name: str) -> Work:
         """Return the vector of a single message: the fast path of asynchronous SGD."""
         vector = getattr(message, name)
         record_use(node, (vector.contributions or message.contributions,))
-        return self._charge(node, self._flops_of_one(vector.length), 'mean', vector)
+        return self._charge(node, self._flops_of_one(vector.length), vector.length, 'mean', vector)
 
     def _weighted_mean(self, node: NodeState, operands: Operands, weights: Sequence[float]) -> Work:
         vectors = operands.vectors
         self._begin_intake(node, operands, np.array(weights, float), MEAN)
         self.last_count = len(vectors)
         mean = weighted_mean(vectors, weights)
-        return self._charge(node, 2.0 * len(vectors) * len(mean), 'mean', mean)
+        entries = len(vectors) * len(mean)
+        return self._charge(node, 2.0 * entries, entries, 'mean', mean)
 
     def _run_rule(
         self, node: NodeState, operands: Operands, weights: Floats | None, own_rule: Choice | None
@@ -290,9 +295,10 @@ class Aggregation:
         self._begin_intake(node, operands, weights, own_rule)
         self.require(node, choice, count)
         cost = self.flops(choice, count, len(first))
+        accesses = self.accesses(choice, count, len(first))
         is_trivial = count == 1 and choice.properties.is_mean and self.quality is None
         if is_trivial or (first.kind == 'model' and all(vector is first for vector in vectors)):
-            return self._charge(node, cost, choice.name, first)
+            return self._charge(node, cost, accesses, choice.name, first)
 
         self.last_count = count
         server_update, training_cost = self.inputs.server_update(
@@ -302,7 +308,7 @@ class Aggregation:
         if carried := statistics_of(vectors):
             result.statistics = aggregate_statistics(choice, carried, weights)
         record_use(node, (), result)
-        return self._charge(node, cost + training_cost, choice.name, result)
+        return self._charge(node, cost + training_cost, accesses, choice.name, result)
 
     def _factors(
         self, weights: Sequence[float] | None, rule: Choice | None, contributions: Sequence[Any]

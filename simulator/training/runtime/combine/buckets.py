@@ -121,9 +121,9 @@ class Buckets:
         total = sum(bucket.elements for bucket in self._tensors)
         compressed = []
         for bucket, (_, stage) in zip(self._tensors, self.parts(node, vector), strict=True):
-            flops = entry.flops * bucket.elements / total
-            work = self._costs.vector_operations(node, flops, 'compress', 'compute')
-            compressed.append(work if flops else stage)
+            seconds = entry.encode_seconds * bucket.elements / total
+            work = self._costs.occupy(node, seconds, 'compress', 'compute')
+            compressed.append(work if seconds else stage)
         computed_at = [node.clock.now]
         if compressed[-1].callbacks is not None:
             compressed[-1].callbacks += (lambda _: computed_at.append(node.clock.now),)

@@ -113,8 +113,11 @@ class Collectives:
             yield done
         self._record_wait(node, 'all_reduce', since)
         active = len(members) - (counts or []).count(0)
+        seconds = sum(exchange.decode_seconds(node, active) for exchange, _ in calls)
+        decoding = self._context.costs.occupy(node, seconds, 'decompress', 'compute')
         aggregating = self._rule_cost(node, active, [exchange.length for exchange, _ in calls])
         if counts is None:  # otherwise the device may be busy with a gradient; do not wait for it
+            yield decoding
             yield aggregating
         outcomes = [exchange.outcome(done.result) for exchange, done in calls]
         result = joined([results[rank % len(results)] for results, _ in outcomes[::-1]])
@@ -140,16 +143,22 @@ class Collectives:
         self._usage.applied.add('aggregation')
         aggregation.require(node, rule, count)
         flops = sum(aggregation.flops(rule, count, length) for length in lengths)
-        return self._context.costs.vector_operations(node, flops, rule.name, 'aggregate')
+        accesses = sum(aggregation.accesses(rule, count, length) for length in lengths)
+        return self._context.costs.vector_operations(
+            node, flops, rule.name, 'aggregate', accesses=accesses
+        )
 
     def all_gather(self, node: NodeState, group: Peers, content: dict[str, Any]) -> Steps:
         """Run an all-gather on *node*, and return the messages of all members."""
         members = self._members(node, group)
         original = message_from(node, next(iter(content)), content, None, NO_METADATA)
         message, size = self._sender.encoded(node, original, None, None)
-        flops = self._context.channel.flops(node, content)
-        yield self._context.costs.vector_operations(node, flops, 'compress', 'compute')
+        seconds = self._context.channel.encode_seconds(node, content)
+        yield self._context.costs.occupy(node, seconds, 'compress', 'compute')
         messages = yield from self._run(all_gather, node, members, message, size)
+        for received in messages:
+            if decode := received.runtime_info.get('decode'):
+                yield decode(node)
         return Messages(messages, message.kind, node.round)
 
     def reduce_scatter(self, node: NodeState, vector: Vector, group: Peers) -> Steps:
@@ -177,6 +186,7 @@ class Collectives:
                 'a source from `node.members`, which excludes nodes that have crashed or '
                 'left.'
             )
+        channel = self._context.channel
         sent = None
         size = 0.0
         if node.id == root:
@@ -184,9 +194,13 @@ class Collectives:
                 raise AlgorithmError(
                     f'node.broadcast: The source (node {root}) must pass a vector, found None.'
                 )
-            sent, size, _ = self._context.channel.outgoing(node, 'broadcast', '', vector)
+            sent, size, _ = channel.outgoing(node, 'broadcast', '', vector)
+            seconds = channel.encode_seconds(node, {'': vector})
+            yield self._context.costs.occupy(node, seconds, 'compress', 'compute')
         rank = members.index(root)
         values = yield from self._run(broadcast, node, members, sent, size, root=rank)
+        if node.id != root:
+            yield channel.decoder(self._context.nodes[root], {'': values[rank]})(node)
         return values[rank]
 
     def diagnosis(self) -> Iterator[str]:

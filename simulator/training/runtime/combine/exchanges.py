@@ -75,7 +75,7 @@ class Entry(NamedTuple):
     unattacked: Any = None
     per_rank: Sequence[Vector] = ()  # what an equivocating member sends to each rank
     bytes: float = 0.0
-    flops: float = 0.0  # compression cost
+    encode_seconds: float = 0.0
     statistics: Statistics | None = None
 
 
@@ -156,8 +156,8 @@ class Exchange:
         for phase, group in enumerate(self.groups):
             if done is not None:
                 yield done
-            flops = entry.flops / len(self.groups)
-            yield self.context.costs.vector_operations(node, flops, 'compress', 'compute')
+            seconds = entry.encode_seconds / len(self.groups)
+            yield self.context.costs.occupy(node, seconds, 'compress', 'compute')
             sizes: Any = partial(self._sizes, phase, counts)
             if not self.sizes_need_inputs:
                 sizes = sizes(None)
@@ -196,6 +196,13 @@ class Exchange:
             call.result = results, [item for entry in entries for item in entry.contributions]
         return call.result  # type: ignore[no-any-return]
 
+    def decode_seconds(self, node: NodeState, senders: int) -> float:
+        """Return the time that *node* takes to decode what it received from *senders* members."""
+        time = self.context.channel.time
+        if time is None:
+            return 0.0
+        return float(self._decoded_vectors(senders) * time.decode(node.device, self.length))
+
     def _attach_statistics(self, call: Call, results: Sequence[Vector]) -> None:
         """Aggregate the running statistics of the inputs, and attach them to the results."""
         senders = [entry for entry in call.by_rank if entry.statistics]
@@ -207,7 +214,11 @@ class Exchange:
         for result in results:
             result.statistics = statistics
 
-    # Subclasses override the next four methods.
+    # Subclasses override the next five methods.
+
+    def _decoded_vectors(self, senders: int) -> int:
+        """Return the number of whole vectors that each member decodes."""
+        return 1
 
     def _compressed_traffic(self, call: Call) -> float | None:
         """Return the bytes that all ranks sent, unless they shrank by the ratio of one vector."""
@@ -269,6 +280,9 @@ class Gathered(Exchange):
         self.sizes_need_inputs = context.channel.sizes_vary
         self._sparse_form = context.aggregation.sparse_form
 
+    def _decoded_vectors(self, senders: int) -> int:
+        return senders
+
     def _encoded(self, entry: Entry, name: str) -> Entry:
         channel = self.context.channel
         vector = entry.vector if entry.times == 1 else entry.vector / entry.times
@@ -282,7 +296,7 @@ class Gathered(Exchange):
             unattacked=vector,
             per_rank=per_rank,
             bytes=size,
-            flops=channel.flops(entry.node, {'': vector}),
+            encode_seconds=channel.encode_seconds(entry.node, {'': vector}),
         )
 
     def _sizes(self, phase: int, counts: Sequence[int], call: Call | None) -> Any:
@@ -363,6 +377,13 @@ class Scattered(Gathered):
         place = f'sum of {members} from {length}'
         self._rng = context.experiment.cluster.seeds.stream('compression', place=place)
 
+    def decode_seconds(self, node: NodeState, senders: int) -> float:
+        """Return the time to decode the received slices, encode their sum, and decode all sums."""
+        time = self.context.channel.time
+        if not (decoding := time.decode(node.device, self.length)):
+            return 0.0  # this device is charged only for encoding its own vector
+        return float(2 * decoding + time.encode(node.device, self.length) / len(self.members))
+
     def _sizes(self, phase: int, counts: Sequence[int], call: Call | None) -> Any:
         return chunk_sizes(self.context.channel.typical_size(self.length), self.schedule.chunks)
 
@@ -415,7 +436,9 @@ class Merged(Exchange):
         decoded, _, _ = channel.outgoing(node, 'all_reduce', name, vector)
         self.context.graph.bind((decoded,))
         packed = node.outgoing['packed', Place('all_reduce', name, vector.start, len(vector))]
-        return entry._replace(vector=packed, flops=channel.flops(node, {'': vector}))
+        return entry._replace(
+            vector=packed, encode_seconds=channel.encode_seconds(node, {'': vector})
+        )
 
     def _sizes(self, phase: int, counts: Sequence[int], call: Call | None) -> Any:
         if call is None:
@@ -469,7 +492,8 @@ class Factored(Exchange):
         channel = self.context.channel
         channel.count(entry.node, self.length, channel.typical_size(self.length))
         sent = channel.attacked(entry.node, ('all_reduce', name), entry.vector)
-        return entry._replace(vector=sent, flops=self._compressor.flops(self.length))
+        seconds = channel.time.encode(entry.node.device, self.length)
+        return entry._replace(vector=sent, encode_seconds=seconds)
 
     def _results(self, call: Call) -> list[Vector]:
         factorize = partial(self._factorize, [entry.times for entry in call.by_rank])

@@ -11,6 +11,7 @@ from simulator.diagnostics.errors import AlgorithmError
 from simulator.diagnostics.notices import warn
 from simulator.learning.arrays import Floats
 from simulator.robust.aggregation import ALONE, Context
+from simulator.robust.aggregation.application import memory_accesses
 from simulator.signatures import Choice
 from simulator.training.diagnosis.gossip import MixMonitor
 from simulator.training.gossip.mixing import median, mix_models, needs_context
@@ -65,6 +66,7 @@ class Mixing:
         self._flops = cache(
             lambda count, length: float(combine.properties.flops(count, length, **combine.options))
         )
+        self._accesses = cache(lambda count, length: memory_accesses(combine, count, length))
 
     def mix(
         self,
@@ -123,7 +125,10 @@ class Mixing:
             for_statistics = _median if self._needs_context else combine
             result.statistics = combine_statistics(for_statistics, carried).scaled(carried[0].mass)
         flops = self._flops(1 + len(messages), own.length)
-        return self._costs.vector_operations(node, flops, self._combine.name, 'aggregate', result)
+        accesses = self._accesses(1 + len(messages), own.length)
+        return self._costs.vector_operations(
+            node, flops, self._combine.name, 'aggregate', result, accesses
+        )
 
     def _warn_of_other_senders(
         self, node: NodeState, messages: Sequence[Message], neighbors: Container[int]

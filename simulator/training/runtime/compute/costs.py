@@ -14,7 +14,7 @@ import numpy as np
 from simulator.diagnostics.notices import warn
 from simulator.learning.models.gradient_cost import PASSES_PER_GRADIENT, passes_to_train
 from simulator.learning.torch_backend.modules.detection import is_torch_model
-from simulator.training.experiment import Experiment
+from simulator.training.experiment import ELEMENT, Experiment
 from simulator.training.runtime.execution.state import NodeState
 from simulator.training.runtime.execution.work import Work, finished_work
 
@@ -47,6 +47,10 @@ class ComputeCosts:
         devices = self._cluster.devices
         speeds = devices.speed if devices.vector_speed is None else devices.vector_speed
         self._vector_speeds = np.asarray(speeds, float).data
+        bandwidths = devices.memory_bandwidth
+        if bandwidths is None:
+            bandwidths = np.full(len(devices.speed), np.inf)
+        self.memory_bandwidths: list[float] = bandwidths.tolist()
         self._slowest: dict[int, float] = {}
 
     def run_steps(self, node: NodeState, work: Work, steps: int, samples: int | None) -> None:
@@ -113,21 +117,34 @@ class ComputeCosts:
     def forward_passes(self, node: NodeState, samples: int, name: str, result: Any) -> Work:
         """Simulate forward passes over the given number of *samples* on the node's device."""
         seconds = self._forward_flops(samples) / self._cluster.speeds[node.device]
-        return self._start(node, seconds, name, 'compute', result)
+        return self.occupy(node, seconds, name, 'compute', result)
 
     def vector_operations(
-        self, node: NodeState, flops: float, name: str, activity: str, result: Any = None
+        self,
+        node: NodeState,
+        flops: float,
+        name: str,
+        activity: str,
+        result: Any = None,
+        accesses: float = 0.0,
     ) -> Work:
-        """Start a vector computation on the node's device, and return a `Work` handle.
+        """Start a computation that takes `vector_seconds`, and return a `Work` handle."""
+        seconds = self.vector_seconds(node.device, flops, accesses)
+        return self.occupy(node, seconds, name, activity, result)
 
-        *flops* is scaled to the size of the simulated model.
+    def vector_seconds(self, device: int, flops: float, accesses: float) -> float:
+        """Return the time of *flops* FLOPs or of *accesses* to memory, whichever is longer.
+
+        Both are scaled to the size of the simulated model.
         """
-        seconds = flops * self._experiment.scale.parameters / self._vector_speeds[node.device]
-        return self._start(node, seconds, name, activity, result)
+        scale = self._experiment.scale.parameters
+        arithmetic = flops * scale / self._vector_speeds[device]
+        return max(arithmetic, ELEMENT * accesses * scale / self.memory_bandwidths[device])
 
-    def _start(
-        self, node: NodeState, seconds: float, name: str, activity: str, result: Any
+    def occupy(
+        self, node: NodeState, seconds: float, name: str, activity: str, result: Any = None
     ) -> Work:
+        """Keep the node's device busy for *seconds*, and return a `Work` handle."""
         if not seconds and activity == 'compute':
             return finished_work(name, result)
         work = Work(name, result)

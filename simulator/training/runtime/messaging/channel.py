@@ -9,7 +9,7 @@ applies to the model itself instead, so that receivers need no copy.
 from __future__ import annotations
 
 from collections import defaultdict
-from collections.abc import Mapping, Sequence
+from collections.abc import Callable, Mapping, Sequence
 from functools import partial
 from typing import Any, NamedTuple
 
@@ -31,7 +31,10 @@ from simulator.training.options import Settings
 from simulator.training.runtime.attacks.compression import saturate, warn_if_overflowed
 from simulator.training.runtime.attacks.trials import Encoder
 from simulator.training.runtime.attacks.values import ValueAttacks
+from simulator.training.runtime.compute.compression_time import CompressionTime
+from simulator.training.runtime.compute.costs import ComputeCosts
 from simulator.training.runtime.execution.state import NodeState
+from simulator.training.runtime.execution.work import Work
 from simulator.training.runtime.lazy.graph import Batched, Graph
 from simulator.training.runtime.lazy.vectors import UNBOUND, Vector, wire_size
 from simulator.training.usage import Usage
@@ -71,8 +74,9 @@ class Compression(Batched, Skippable):
     Decoded model differences are multiplied by *factor*, which makes the compressor a contraction.
     """
 
-    def __init__(self, compressor: Compressor, factor: float = 1.0):
+    def __init__(self, compressor: Compressor, time: CompressionTime, factor: float = 1.0):
         self.compressor = compressor
+        self.time = time
         self.factor = factor
 
     def __call__(self, rows: Sequence[Sequence[Any]]) -> Sequence[Any]:
@@ -107,6 +111,8 @@ class Channel:
         Whether workers or servers compress.
     compressor, form
         The workers' compressor for gradients and model updates, and its wire format; or None.
+    time : CompressionTime or None
+        The time that this compressor takes.
     kept_fraction : float
         The contraction parameter delta that the workers' compressor guarantees.
     contractions : dict
@@ -129,6 +135,7 @@ class Channel:
         initial: Vector,
         attacks: ValueAttacks | None,
         usage: Usage,
+        costs: ComputeCosts,
     ):
         self._experiment = experiment
         self._settings = settings
@@ -136,6 +143,7 @@ class Channel:
         self._initial = initial
         self._attacks = attacks
         self._usage = usage
+        self._costs = costs
         self.bytes_per_element = experiment.wire_bytes(1)
         self._totals = defaultdict[str, Any](lambda: np.zeros(2))  # raw and compressed bytes
         self._all_reduce_totals = np.zeros(2)
@@ -148,6 +156,7 @@ class Channel:
         self.compresses = bool(self._compressions)
         worker_compression = self._compressions.get(('worker', False))
         self.compressor: Any = worker_compression.compressor if worker_compression else None
+        self.time: Any = worker_compression.time if worker_compression else None
         model_compression = self._compressions.get(('worker', True))
         self.without_feedback: Any = model_compression.compressor if model_compression else None
         self.form: Any = self.compressor and self.compressor.form
@@ -169,11 +178,13 @@ class Channel:
             self.sizes_vary = None in sizes or len(sizes) > 1
 
     def _add_compressions(self, host: str, choices: Sequence[Choice]) -> None:
+        time_of = partial(CompressionTime, self._experiment, self._settings, self._costs)
         if compressor := self._compose(choices):
-            self._compressions[host, False] = Compression(compressor)
+            self._compressions[host, False] = Compression(compressor, time_of(choices, compressor))
         if without_feedback := self._compose(_without_feedback(choices)):
             factor, kept_fraction = contraction(without_feedback, self._experiment.parameters)
-            self._compressions[host, True] = Compression(without_feedback, factor)
+            time = time_of(_without_feedback(choices), without_feedback)
+            self._compressions[host, True] = Compression(without_feedback, time, factor)
             self.contractions[host] = kept_fraction
             if isinstance(without_feedback.form, Floats) and (kept_fraction or 0) > ONLY_ROUNDS:
                 self._casting_hosts.add(host)
@@ -199,13 +210,29 @@ class Channel:
                 _check_finite(stage, compressor, experiment.parameters)
         return compressor
 
-    def flops(self, node: NodeState, content: Mapping[str, Any]) -> float:
-        """Return the FLOP count required to compress the vectors in a message."""
-        total = 0.0
-        for value in content.values():
-            if isinstance(value, Vector) and (compression := self._compression(node, value)):
-                total += compression.compressor.flops(value.length)
-        return total
+    def encode_seconds(self, node: NodeState, content: Mapping[str, Any]) -> float:
+        """Return the time that *node* takes to compress the vectors in a message."""
+        return sum(time.encode(node.device, length) for time, length in self._times(node, content))
+
+    def decoder(self, sender: NodeState, content: Mapping[str, Any]) -> Callable[[NodeState], Work]:
+        """Return a function that charges a receiver for decoding the vectors in a message."""
+        times = self._times(sender, content)
+
+        def decode(receiver: NodeState) -> Work:
+            seconds = sum(time.decode(receiver.device, length) for time, length in times)
+            return self._costs.occupy(receiver, seconds, 'decompress', 'compute')
+
+        return decode
+
+    def _times(
+        self, node: NodeState, content: Mapping[str, Any]
+    ) -> list[tuple[CompressionTime, int]]:
+        """Return the cost model and the length of each vector that *node* compresses."""
+        return [
+            (compression.time, value.length)
+            for value in content.values()
+            if isinstance(value, Vector) and (compression := self._compression(node, value))
+        ]
 
     def outgoing(
         self, node: NodeState, kind: str, name: str, vector: Vector, target: NodeState | None = None

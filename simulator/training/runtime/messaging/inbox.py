@@ -189,6 +189,8 @@ class Inbox:
         message = envelope.payload
         if 'notice' in message.runtime_info:  # it comes from the runtime, not from its source
             return False
+        if decode := message.runtime_info.get('decode'):
+            decode(self.node)  # the device's later computations queue behind it
         if (request := message.runtime_info.get('answers')) is not None:
             if request.callbacks is not None:
                 request.finish(message)

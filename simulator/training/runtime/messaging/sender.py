@@ -133,7 +133,7 @@ class Sender:
                 total -= self._scale.statistics_bytes(value.length)
         metadata = message.runtime_info
         if self._channel.compresses:
-            metadata = {**metadata, 'bytes': total}
+            metadata = {**metadata, 'bytes': total, 'decode': self._channel.decoder(node, content)}
         if places:
             metadata = {**metadata, 'places': places}
         may_recompute = 'recompute' in self._usage.features or not self._usage.is_declared
@@ -174,8 +174,8 @@ class Sender:
         def transmit(_: Any = None) -> None:
             sent[:] = [carry(node, *delivery) for delivery in deliveries]
 
-        if flops := self._channel.flops(node, vars(original)):
-            sent.append(self._costs.vector_operations(node, flops, 'compress', 'compute'))
+        if seconds := self._channel.encode_seconds(node, vars(original)):
+            sent.append(self._costs.occupy(node, seconds, 'compress', 'compute'))
             sent[0].callbacks += (transmit,)
         else:
             transmit()
