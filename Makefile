@@ -48,6 +48,7 @@ mutants: $(VENV)/.ready-torch
 
 # Compare simulated training and collectives with real ones, and TCP with ns-3, Linux and clouds.
 validate: $(READY)
+	$(BIN)/python -m tests.validation.gpu_clusters
 	$(BIN)/python -m tests.validation.training
 	$(BIN)/python tests/validation/collectives.py
 	$(BIN)/python tests/validation/wide_area.py

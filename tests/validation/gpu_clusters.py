@@ -1,0 +1,277 @@
+"""Predict published step times of data-parallel training on GPU clusters: `make validate`.
+
+    python -m tests.validation.gpu_clusters [TABLE.csv] [--where QUERY] [--rows]
+
+`gpu_clusters.md` describes the columns of the table. Each row becomes a scenario with documented
+keys, which gets the measured step of one GPU. No constant depends on a row's source.
+"""
+
+import math
+import tempfile
+import warnings
+from itertools import combinations
+from pathlib import Path
+
+import click
+import pandas as pd
+
+import bosphorus
+from simulator.cluster.devices.presets import preset_name
+from simulator.diagnostics.errors import BosphorusError
+from simulator.registry import PROFILES
+
+MEASURED = Path(__file__).with_suffix('.csv')
+
+SETTING = [
+    *('cluster', 'model', 'gpus', 'gpus_per_machine', 'transport'),
+    *('network_gbit_per_s_per_machine', 'batch_per_gpu', 'arithmetic'),
+]
+ALGORITHM = ['exchange', 'overlaps_backward', 'compressor', 'compressor_setting']
+MIN_GAP = 0.1  # between the measured times of a pair
+
+OLDEST_PRESET = 'v100'  # for a GPU without a preset; its measured step replaces the preset's speed
+BUCKET_MB = 25  # PyTorch's default
+QUANTIZER_BITS = {'float16': 16, 'int8': 8, 'float4': 4, 'terngrad': 2, 'sign': 1}
+SUMMED_IN_TRANSIT = ('float16', 'powersgd', 'random_k')
+FAMILIES = {
+    'ring': 'All-reduce',
+    'gather': 'All-reduce',
+    'scatter': 'All-reduce',
+    'servers': 'Parameter servers',
+    'gossip': 'Gossip',
+}
+
+
+def read_rows(path=MEASURED):
+    """Return the rows of a table that have no `problem`. An empty cell is an empty string."""
+    rows = pd.read_csv(path).astype(object)
+    rows = rows.where(rows.notna(), '')
+    return rows[rows['problem'] == '']
+
+
+def cluster_of(row):
+    """Return the `cluster` section of a row. A machine's cards count as one."""
+    nodes = {
+        'workers': int(row.gpus),
+        'gpus_per_node': int(row.gpus_per_machine),
+        'nic': 1,
+        'intra_node_link': 'pcie' if row.link_in_machine == 'pcie' else 'nvlink',
+    }
+    device = {
+        'preset': preset_name(row.gpu) or OLDEST_PRESET,
+        'step_time': f'{row.single_gpu_step_s} s',
+        'memory': '1000 TB',  # a row's batch may be accumulated over many passes
+    }
+    cluster = {'topology': {'gpu_nodes': nodes}, 'device': device}
+    if row.link_in_machine_gbyte_per_s:
+        nodes['intra_node_bandwidth'] = f'{row.link_in_machine_gbyte_per_s} GB/s'
+    rate = row.network_gbit_per_s_per_machine
+    if row.transport == 'tcp':
+        cluster['transport'] = 'tcp'
+        if row.iperf_gbit_per_s:
+            nodes['tcp_bandwidth'] = f'{row.iperf_gbit_per_s} Gb/s'
+    else:
+        rate = row.iperf_gbit_per_s or rate
+    if rate:
+        cluster['link'] = {'bandwidth': f'{rate} Gb/s'}
+    if row.exchange == 'servers':
+        nodes['servers'] = int(row.servers or math.ceil(row.gpus / row.gpus_per_machine))
+        if row.servers_on_worker_machines == 'yes':
+            nodes['colocate_servers'] = True
+    if is_one_worker_per_machine(row):
+        cluster['worker_per_node'] = True
+    return cluster
+
+
+def is_one_worker_per_machine(row):
+    """Return whether a row needs `worker_per_node`. Servers sum dense gradients without it."""
+    if row.one_sender_per_machine != 'yes' or row.gpus_per_machine in (1, row.gpus):
+        return False
+    if row.exchange == 'servers':
+        return row.compressor != 'none'
+    return row.exchange in ('scatter', 'gossip')
+
+
+def model_of(row):
+    """Return `learning.simulate_as`: the model's profile, or its size if it has none."""
+    precision = 'float16' if row.bytes_per_gradient_entry == 2 else 'float32'
+    if has_profile(row):
+        return {row.model: {'precision': precision}}
+    if row.compressor != 'powersgd':
+        return {'parameters': int(row.parameters), 'precision': precision}
+    # Low-rank factors need matrices. Square ones of this width give the row's message size.
+    width = 2 * (row.compressor_setting or 1) / row.share_of_bytes_sent
+    matrices = max(2, round(row.parameters / width**2))
+    width = round(math.sqrt(row.parameters / matrices))
+    layers = {'inputs': width, 'hidden': [width] * (matrices - 1), 'outputs': width}
+    return {'mlp': {**layers, 'precision': precision}}
+
+
+def has_profile(row):
+    """Return whether a built-in profile has the row's name and, within 5 %, its size."""
+    if row.model not in PROFILES:
+        return False
+    try:
+        parameters = PROFILES.choice(row.model)().parameters
+    except (BosphorusError, ValueError):  # it needs options
+        return False
+    return math.isclose(parameters or 0, row.parameters, rel_tol=0.05)
+
+
+def compressor_of(row):
+    """Return the name and the options of the compressor that sends as many bytes as the row's."""
+    name, setting = row.compressor, row.compressor_setting
+    bits = 8 * row.bytes_per_gradient_entry * row.share_of_bytes_sent
+    if name == 'powersgd':
+        return name, {'rank': int(setting or 1)}
+    if name in ('top_k', 'random_k', 'dgc') or bits < 0.75:
+        name = name if name in ('random_k', 'dgc') else 'top_k'
+        bits_per_value = 32 if name == 'random_k' else 64  # the others also send an index
+        return name, {'fraction': setting if 0 < (setting or 0) < 1 else bits / bits_per_value}
+    if name == 'qsgd':
+        return name, {'levels': 2 ** (min(max(round(bits), 2), 16) - 1) - 1}
+    return min(QUANTIZER_BITS, key=lambda known: abs(math.log(QUANTIZER_BITS[known] / bits))), {}
+
+
+def training_of(row):
+    """Return the `training` section of a row."""
+    overlaps, options, name = row.overlaps_backward == 'yes', {}, None
+    if row.compressor != 'none':
+        name, settings = compressor_of(row)
+        options['compression'] = [{name: settings}]
+    if row.exchange == 'gossip':
+        protocol = {'push_sum': {'staleness': int(overlaps)}}
+        overlay = {'exponential': {'one_peer': True}}
+        return {'gossip': {'protocol': protocol, 'overlay': overlay, 'redraw_every': 1, **options}}
+    if not overlaps:
+        options['buckets'] = 1
+    elif name:
+        options['bucket_cap_mb'] = BUCKET_MB
+    else:
+        options['buckets'] = 'auto'
+    if row.exchange == 'servers':
+        if name:
+            options['compression_down'] = options['compression']
+        elif row.one_sender_per_machine == 'no':  # compressed vectors are not summed in transit
+            options['compression'] = ['identity']
+        return {'parameter_server': options}
+    return {'ddp': options | exchange_of(row, name)}
+
+
+def exchange_of(row, compressor):
+    """Return the options that select how an all-reduce exchanges its vectors."""
+    if compressor is None:
+        algorithms = {'gather': 'all_to_all', 'scatter': 'direct'}
+        return {'algorithm': algorithms[row.exchange]} if row.exchange in algorithms else {}
+    if row.exchange == 'gather':
+        return {'exchange': 'gather'}
+    merges = compressor == 'powersgd' or (
+        row.exchange == 'ring' and compressor in SUMMED_IN_TRANSIT
+    )
+    return {'exchange': 'merge' if merges else 'scatter'}
+
+
+def scenario_of(row):
+    """Return the scenario of a row, which simulates only timing."""
+    return {
+        'cluster': cluster_of(row),
+        'learning': {
+            'simulate_as': model_of(row),
+            'batch_size': int(row.batch_per_gpu),
+            'optimizer': 'sgd',
+        },
+        'training': training_of(row),
+        'record': {'messages': False, 'spans': False},
+    }
+
+
+def simulate(scenario, rounds):
+    """Return the simulated seconds of a number of rounds."""
+    with tempfile.TemporaryDirectory() as folder, warnings.catch_warnings():
+        warnings.simplefilter('ignore')
+        results = bosphorus.run(
+            scenario | {'stop': {'rounds': rounds}}, out=folder, progress=False, jobs=1
+        )
+        return results.runs[0].summary['simulated_seconds']
+
+
+def predict(row):
+    """Return the seconds per step in the steady state.
+
+    Servers and gossip communicate across the ends of rounds, so their first rounds do not count.
+    """
+    scenario = scenario_of(row)
+    if row.exchange == 'gossip':
+        return (simulate(scenario, 6) - simulate(scenario, 2)) / 4
+    if row.exchange == 'servers':
+        return simulate(scenario, 2) - simulate(scenario, 1)
+    return simulate(scenario, 1)
+
+
+def compared(rows):
+    """Add the columns `predicted`, `error` and `family`. A rejected row takes infinitely long."""
+    predictions = []
+    for row in rows.itertuples():
+        try:
+            predictions.append(predict(row))
+        except BosphorusError as error:
+            click.echo(f'Row {row.id} cannot be simulated: {error}', err=True)
+            predictions.append(math.inf)
+    rows = rows.assign(predicted=predictions, measured=rows['measured_step_s'].astype(float))
+    families = rows['exchange'].map(FAMILIES).where(rows['compressor'] == 'none', 'Compressed')
+    return rows.assign(error=rows['predicted'] / rows['measured'] - 1, family=families)
+
+
+def ranked_pairs(rows):
+    """Return the numbers of correctly ranked pairs and of all pairs. A tie counts as wrong."""
+    right = total = 0
+    for _, group in rows.groupby(SETTING, sort=False):
+        for first, second in combinations((row for _, row in group.iterrows()), 2):
+            slow, fast = sorted((first, second), key=lambda row: -row.measured)
+            if slow.measured / fast.measured - 1 >= MIN_GAP and any(
+                slow[ALGORITHM] != fast[ALGORITHM]
+            ):
+                total += 1
+                right += math.inf > slow.predicted > fast.predicted * (1 + 1e-9)
+    return right, total
+
+
+def quantiles(rows):
+    """Return the median and the 90th percentile of the absolute errors, in percent."""
+    errors = (100 * rows['error'].abs()).sort_values()
+    return errors.median(), errors.iloc[math.ceil(0.9 * len(errors)) - 1]
+
+
+def table(rows):
+    """Return the errors per family of algorithms as Markdown."""
+    lines = ['| Algorithm | Rows | Median error | 90th percentile |', '|---|--:|--:|--:|']
+    for name, part in [*rows.groupby('family'), ('**All**', rows)]:
+        lines.append('| {} | {} | {:.1f} % | {:.0f} % |'.format(name, len(part), *quantiles(part)))
+    return '\n'.join(lines)
+
+
+def score(rows):
+    """Return the last line of the output."""
+    line = 'median {:.1f} %, 90th percentile {:.1f} %, {} of {} pairs'
+    return line.format(*quantiles(rows), *ranked_pairs(rows))
+
+
+@click.command(help=__doc__)
+@click.argument('path', metavar='[TABLE.csv]', type=click.Path(exists=True), default=MEASURED)
+@click.option('--where', help='Use only the rows that match a pandas query, such as "gpus > 8".')
+@click.option('--rows', 'lists_rows', is_flag=True, help='Also print the result of each row.')
+def main(path, where, lists_rows):
+    rows = read_rows(path)
+    rows = rows.query(where) if where else rows
+    if rows.empty:
+        raise click.UsageError('No row without a `problem` is selected.')
+    rows = compared(rows)
+    if lists_rows:
+        columns = ['id', 'cluster', 'model', 'gpus', 'transport', *ALGORITHM[:3]]
+        results = rows[[*columns, 'measured', 'predicted', 'error']]
+        click.echo(results.to_string(index=False, float_format='{:.3f}'.format) + '\n')
+    click.echo(f'{table(rows)}\n\n{score(rows)}')
+
+
+if __name__ == '__main__':
+    main()
