@@ -66,6 +66,8 @@ class Buckets:
             self._buckets = [Bucket(slice(None), share) for share in _shares(self._tensors)]
         else:
             self._buckets = _sliced_buckets(model, large, settings)
+        elements = [bucket.elements for bucket in self._tensors]
+        self._fractions = np.divide(elements, sum(elements)).tolist()
         self.are_several = len(self._buckets) > 1
         self._phase_sizes: dict[Exchange, list[list[Any]]] = {}
         if not self.are_several:  # one bucket is what the options ask for
@@ -118,12 +120,12 @@ class Buckets:
 
         Returns the `Work` of the last collective, and the time at which the pass ended.
         """
-        total = sum(bucket.elements for bucket in self._tensors)
         compressed = []
-        for bucket, (_, stage) in zip(self._tensors, self.parts(node, vector), strict=True):
-            seconds = entry.encode_seconds * bucket.elements / total
-            work = self._costs.occupy(node, seconds, 'compress', 'compute')
-            compressed.append(work if seconds else stage)
+        for fraction, (_, stage) in zip(self._fractions, self.parts(node, vector), strict=True):
+            seconds = entry.encode_seconds * fraction
+            compressed.append(
+                self._costs.occupy(node, seconds, 'compress', 'compute') if seconds else stage
+            )
         computed_at = [node.clock.now]
         if compressed[-1].callbacks is not None:
             compressed[-1].callbacks += (lambda _: computed_at.append(node.clock.now),)
@@ -133,13 +135,13 @@ class Buckets:
         for ready, phases in zip(compressed, self._phase_sizes[exchange], strict=True):
             yield ready
             for group, sizes in zip(exchange.groups, phases, strict=True):
-                if sizes.any():
+                if sizes is not None:
                     done = enter(group, rank, sizes, entry)
                     yield done
         return done, computed_at[-1]
 
     def _sizes(self, exchange: Exchange) -> list[list[Any]]:
-        """Return the bytes of each chunk, by bucket and phase of the all-reduce."""
+        """Return the bytes of each chunk, by bucket and phase; None if a phase sends nothing."""
         form = exchange.context.channel.form
         elements = [
             replace(form, shapes=bucket.shapes).phases
@@ -155,6 +157,8 @@ class Buckets:
         return [
             [
                 size * chunk_sizes(count, exchange.schedule.chunks, whole=True)
+                if count and size
+                else None
                 for count, size in zip(counts, element_bytes, strict=True)
             ]
             for counts in elements
