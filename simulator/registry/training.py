@@ -48,6 +48,10 @@ class TrainingProperties(Properties):
         update or `Node.updated`.
     sharded : bool
         Whether each server keeps one slice of the model.
+    server_policy : callable, optional
+        ``(workers, **own options) -> ClockRule``, for servers whose workers answer each 'model'
+        with one 'gradient', as in `parameter_server`. If the policy is synchronous, these messages
+        support `buckets`, and are summed and shared within a node where the options allow it.
     splits_model : bool
         Whether it splits one model across the workers. It then supports `checkpoint`, and cannot be
         combined with `parallelism`.
@@ -143,6 +147,7 @@ class TrainingProperties(Properties):
     federated: bool = False
     asynchronous: bool | Callable[..., bool] = False
     sharded: bool = False
+    server_policy: Callable[..., Any] | None = None
     splits_model: bool = False
     micro_batches: Callable[..., int] = lambda **_: 1
     shards: Callable[..., int] = lambda workers, **_: workers

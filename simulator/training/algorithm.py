@@ -27,6 +27,7 @@ from simulator.training.experiment import Experiment
 from simulator.training.memory import of_programs, with_declared
 from simulator.training.options import (
     NEEDS,
+    Barrier,
     Settings,
     common_options,
     document_options,
@@ -208,7 +209,15 @@ class Algorithm:
             federated=declared.federated,
             if_withheld=declared.if_withheld(**own),
             asynchronous=asynchronous(workers, **own) if callable(asynchronous) else asynchronous,
+            barrier=self._barrier(workers, own),
         )
+
+    def _barrier(self, workers: int, own: Mapping[str, Any]) -> Barrier | None:
+        """Return what the servers wait for, or None unless they declare a synchronous policy."""
+        declared = self._declared.server_policy
+        if declared is None or not (policy := declared(workers, **own)).synchronous:
+            return None
+        return Barrier(policy.collects >= workers, policy.timeout is not None)
 
     def _renamed(self, options: Mapping[str, Any]) -> dict[str, Any]:
         """Rename the shared options in *options* to their `Settings` field names."""

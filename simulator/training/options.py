@@ -8,13 +8,14 @@ from __future__ import annotations
 import inspect
 from collections.abc import Callable, Collection, Mapping, Sequence
 from dataclasses import dataclass, field
-from typing import Annotated, Any, Literal, get_args
+from typing import Annotated, Any, Literal, NamedTuple, get_args
 
 import numpy as np
 from annotated_types import Ge, Gt, Le, Lt
 
 from simulator.aliases import Alias, accepts_aliases
 from simulator.compression import Compression, Form, compose_stages, is_sparse
+from simulator.compression import Floats as Cast
 from simulator.learning.arrays import Floats
 from simulator.registry import ALL_REDUCES, MIXES, OPTIMIZERS, OVERLAYS, RULES, TrainingProperties
 from simulator.signatures import Choice
@@ -27,6 +28,13 @@ MAX_LOCAL_STEPS = 10_000
 MEAN = RULES.choice('mean')
 RING = ALL_REDUCES.choice('ring')
 WEIGHTED = MIXES.choice('weighted')
+
+
+class Barrier(NamedTuple):
+    """Whether a synchronous server waits for every worker, and whether it gives up on some."""
+
+    waits_for_all: bool
+    has_timeout: bool
 
 
 @accepts_aliases
@@ -62,7 +70,8 @@ class Settings:
         are known). Each bucket is sent as soon as the backward pass has produced it, so that
         communication overlaps with computation. `auto`, the default of `ddp`, builds PyTorch's
         default buckets (1 MiB, then 25 MiB). It keeps one bucket with local steps, `wait_for`, a
-        robust rule, or a compressor other than 16-bit floats and PowerSGD.
+        robust rule, or a compressor other than 16-bit floats and PowerSGD. A synchronous parameter
+        server supports buckets with any rule, but with no compressor other than 16-bit floats.
     bucket_cap_mb : float, optional
         Size in MiB at which a gradient bucket is closed, as in PyTorch's DDP. It also applies to
         the first bucket. By default, `buckets` determines the buckets.
@@ -127,6 +136,8 @@ class Settings:
         See `TrainingProperties`.
     asynchronous : bool
         Whether the algorithm declares that its workers run without a barrier.
+    barrier : Barrier, optional
+        What a synchronous parameter server waits for.
     if_withheld : str
         The remedy to suggest if a federated run stalls because clients withhold their updates.
     """
@@ -164,11 +175,28 @@ class Settings:
     federated: bool = False
     if_withheld: str = ''
     asynchronous: bool = False
+    barrier: Barrier | None = None
 
     @property
     def one_step(self) -> bool:
         """Whether each round has a single local step, in which case workers send gradients."""
         return self.local_steps == 1 and self.local_growth == 1.0
+
+    @property
+    def sums_within_machines(self) -> bool:
+        """Whether the GPUs of a machine send one sum to a parameter server, and share its reply."""
+        return self._averages_all_workers and not (self.compression or self.compression_down)
+
+    @property
+    def updates_by_bucket(self) -> bool:
+        """Whether a parameter server can reply to a bucket before the later ones have arrived."""
+        has_timeout = self.barrier is not None and self.barrier.has_timeout
+        return self._averages_all_workers and not has_timeout and is_cast(self.compression_down)
+
+    @property
+    def _averages_all_workers(self) -> bool:
+        barrier = self.barrier
+        return barrier is not None and barrier.waits_for_all and self.aggregation.properties.is_mean
 
     @property
     def averaged_over_senders(self) -> Form | None:
@@ -221,13 +249,15 @@ NEEDS: dict[str, tuple[str, ...]] = {
     'compression_down': ('servers',),
     'timeout': ('collect', 'ask', 'all_reduce', 'all_gather', 'reduce_scatter', 'broadcast'),
     **dict.fromkeys(('local_steps', 'local_growth'), ('contribution', 'train')),
-    **dict.fromkeys(('algorithm', *BUCKET_OPTIONS, 'exchange'), ('all_reduce',)),
+    **dict.fromkeys(('algorithm', 'exchange'), ('all_reduce',)),
+    **dict.fromkeys(BUCKET_OPTIONS, ('all_reduce', 'server_policy')),
     **dict.fromkeys(('shards', 'replicas', 'failover'), ('sharded',)),
     **dict.fromkeys(('overlay', 'redraw_every', 'start', 'measured_peers'), ('neighbors',)),
 }
 """Maps each shared option to the `Node` calls that use it. Any one of them is sufficient.
 
-`servers` and `sharded` stand for having a server program and for ``sharded=True``.
+`servers` stands for having a server program, and `sharded` and `server_policy` for declaring these
+properties.
 """
 
 RESERVED = frozenset(
@@ -291,6 +321,7 @@ def common_options(
     if calls is not None and declared is not None:
         declared |= {'servers'} if 'server' in calls else set()
         declared |= {'sharded'} if properties.sharded else set()
+        declared |= {'server_policy'} if properties.server_policy else set()
         if 'contribution' not in declared:  # buckets need its backward pass
             omitted.update(BUCKET_OPTIONS)
         omitted.update(name for name, needs in NEEDS.items() if declared.isdisjoint(needs))
@@ -344,6 +375,11 @@ def rule_of(aggregation: Choice | None) -> Choice:
     if aggregation.properties.rule_is_general:
         return aggregation.properties.rule(**aggregation.options)  # type: ignore[no-any-return]
     return MEAN
+
+
+def is_cast(compression: Sequence[Choice]) -> bool:
+    """Return whether *compression* at most converts each value to another floating-point type."""
+    return not compression or isinstance(compose_stages(compression, shapes=[(1, 1)]).form, Cast)
 
 
 def is_set(name: str, value: Any) -> bool:

@@ -70,6 +70,8 @@ def pull_model(node: Node, servers: Iterable[int]) -> Steps:
     vector_names={'worker': ('gradient',), 'server': ()},
     asynchronous=checks.is_asynchronous,
     sharded=True,
+    server_policy=checks.server_policy,
+    valid=checks.validate_buckets,
     tolerates_withheld=checks.tolerates_withheld,
     if_withheld=lambda **_: (
         'Set a timeout, as in `sync: {bsp: {timeout: 1 s}}`, or wait for fewer gradients.'

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable, Iterator
+from collections.abc import Callable, Iterator, Mapping
 from functools import partial
 from typing import Any
 
@@ -43,8 +43,10 @@ from simulator.training.runtime.lazy.offload import IdleClients
 from simulator.training.runtime.messaging.channel import Channel
 from simulator.training.runtime.messaging.inbox import Inbox, InboxContext
 from simulator.training.runtime.messaging.neighbors import Neighbors
+from simulator.training.runtime.messaging.pipelines import shared_machines
 from simulator.training.runtime.messaging.quorum import QuorumLog
 from simulator.training.runtime.messaging.sender import Sender
+from simulator.training.runtime.messaging.server_wire import ServerWire
 from simulator.training.runtime.messaging.tasks import Tasks
 from simulator.training.runtime.messaging.wire import Wire, report_loss
 from simulator.training.runtime.node import Node, Services
@@ -171,7 +173,10 @@ class Runtime:
         inboxes = ById[Inbox]()
         for id_, node in nodes.items():
             inboxes[id_] = Inbox(node, context, can_crash=node.device in cluster.crashable)
-        self.wire = Wire(experiment, inboxes)
+        self.buckets = Buckets(
+            experiment, self.settings.buckets, self.costs, self.usage, self.settings
+        )
+        self.wire = self._create_wire(inboxes)
         self.timing_attacks = None
         if experiment.adversary:
             self.timing_attacks = TimingAttacks(experiment, nodes, self.wire)
@@ -192,15 +197,29 @@ class Runtime:
         self.redelivery = Redelivery(cluster, self.roster, self.wire, on_loss)
         experiment.clock.on_loss = self.redelivery.lost
 
+    def _create_wire(self, inboxes: Mapping[int, Inbox]) -> Wire:
+        """Return a `ServerWire` if a server's messages are summed or split, or else a `Wire`."""
+        experiment = self.experiment
+        settings = self.settings
+        machines = (
+            shared_machines(experiment.cluster.graph) if settings.sums_within_machines else {}
+        )
+        if settings.barrier is None or not (machines or self.buckets.are_several):
+            return Wire(experiment, inboxes)
+        fractions = self.buckets.fractions
+        wire = ServerWire(
+            experiment, inboxes, settings, self.roster, self.channel, machines, fractions
+        )
+        self.buckets.on_computed = wire.bucket_computed
+        experiment.cluster.on_crash.append(wire.crashed)
+        return wire
+
     def _build_collectives(self) -> None:
         experiment = self.experiment
         attacks = None
         if experiment.adversary:
             attacks = ForwardingAttacks(experiment.adversary, self.graph, self.board, self.summary)
         self.groups = Groups(experiment, self.roster.nodes, self.settings.algorithm)
-        self.buckets = Buckets(
-            experiment, self.settings.buckets, self.costs, self.usage, self.settings
-        )
         context = ExchangeContext(
             experiment,
             self.settings,

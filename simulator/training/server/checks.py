@@ -2,23 +2,56 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterator
+from collections.abc import Iterator, Sequence
 from typing import Any
 
 from simulator.diagnostics.errors import ScenarioError
 from simulator.registry import CLOCKS
 from simulator.signatures import Choice
+from simulator.training.options import is_cast
 from simulator.training.run_info import ELEMENT, RunInfo
-from simulator.training.server.policies import Standing, clock_rule
+from simulator.training.runtime.messaging.pipelines import shared_machines
+from simulator.training.server.policies import ClockRule, Standing, clock_rule
 
 BSP = CLOCKS.choice('bsp')
 
 
-def is_asynchronous(
+def server_policy(
     workers: int, *, sync: Choice = BSP, buffer: int | None = None, **_: Any
-) -> bool:
+) -> ClockRule:
+    """Return the synchronization policy that the server's options select."""
+    return clock_rule(sync, workers, buffer)
+
+
+def is_asynchronous(workers: int, **options: Any) -> bool:
     """Return whether the workers run without a barrier."""
-    return not clock_rule(sync, workers, buffer).synchronous
+    return not server_policy(workers, **options).synchronous
+
+
+def validate_buckets(*, compression: Sequence[Choice], **options: Any) -> None:
+    """Raise a `ValueError` if the workers cannot send a gradient before it is complete."""
+    if not uses_buckets(**options):
+        return
+    if (options['local_steps'], options['local_growth']) != (1, 1.0):
+        reason = 'this requires one backward pass per round (`local_steps: 1`, no `local_growth`)'
+    elif not is_cast(compression):
+        names = ', '.join(stage.name for stage in compression)
+        reason = f'a worker compresses all of its gradient at once with {names}'
+    else:
+        return
+    raise ValueError(_bucket_conflict(reason, **options))
+
+
+def uses_buckets(*, buckets: int | str = 1, bucket_cap_mb: float | None = None, **_: Any) -> bool:
+    """Return whether the options ask for more than one bucket."""
+    return buckets != 1 or bucket_cap_mb is not None
+
+
+def _bucket_conflict(
+    reason: str, *, buckets: int | str, bucket_cap_mb: float | None, **_: Any
+) -> str:
+    setting = f'`buckets: {buckets}`' if bucket_cap_mb is None else '`bucket_cap_mb`'
+    return f'{setting} sends parts of the gradient before it is complete, but {reason}. Remove it.'
 
 
 def tolerates_withheld(info: RunInfo, *, sync: Choice, buffer: int | None, **_: Any) -> int | None:
@@ -33,14 +66,17 @@ def tolerates_withheld(info: RunInfo, *, sync: Choice, buffer: int | None, **_: 
 
 
 def check(
-    info: RunInfo, *, sync: Choice, buffer: int | None, buffer_staleness: int | None, **_: Any
+    info: RunInfo, *, sync: Choice, buffer: int | None, buffer_staleness: int | None, **options: Any
 ) -> Iterator[str]:
-    """Yield an error if `sync` and `buffer` conflict with each other or with the worker count."""
+    """Yield an error if `sync` conflicts with `buffer`, `buckets` or the worker count."""
     try:
         rule = sync(info.workers)
     except ScenarioError as error:  # the sync rule requires more workers than exist
         yield error.messages
         return
+    if uses_buckets(**options) and is_asynchronous(info.workers, sync=sync, buffer=buffer):
+        reason = f'a server supports this only with `bsp` or `backup`, found `sync: {sync.name}`'
+        yield _bucket_conflict(reason, **options)
     if buffer is None:
         if buffer_staleness is not None:
             yield (
@@ -56,14 +92,16 @@ def check(
 def predict(info: RunInfo, *, sync: Choice, shards: int | None, **options: Any) -> dict[str, float]:
     """Predict the total bytes and messages of a BSP run with a known number of rounds.
 
-    Each worker transfers two model-sized vectors per round.
+    Each worker transfers two model-sized vectors per round. Sums within machines move some of these
+    bytes from the network to the links inside the machines.
     """
     if info.rounds is None or info.parameters is None or not sync.properties.synchronous:
         return {}
     if any(options.get(name) for name in ('compression', 'compression_down', 'replicas')):
         return {}
     passes = 2 * info.workers * info.rounds
-    return {
-        'bytes': passes * info.parameters * ELEMENT * info.scale.bytes,
-        'messages': float(passes * (shards or info.servers)),
-    }
+    predicted = {'bytes': passes * info.parameters * ELEMENT * info.scale.bytes}
+    may_sum = info.graph is not None and shared_machines(info.graph)
+    if not (may_sum or uses_buckets(**options)):
+        predicted['messages'] = float(passes * (shards or info.servers))
+    return predicted

@@ -7,8 +7,9 @@ of which is compressed and aggregated by itself.
 
 from __future__ import annotations
 
-from collections.abc import Iterable, Sequence
+from collections.abc import Callable, Iterable, Sequence
 from dataclasses import replace
+from functools import partial
 from itertools import chain, pairwise
 from math import prod
 from typing import TYPE_CHECKING, Any, NamedTuple
@@ -22,7 +23,7 @@ from simulator.diagnostics.notices import warn
 from simulator.learning import Model
 from simulator.learning.profiles import LayerProfile, Profile
 from simulator.training.experiment import Experiment
-from simulator.training.options import BUCKET_OPTIONS, DEFAULTS, Settings
+from simulator.training.options import BUCKET_OPTIONS, DEFAULTS, MEAN, Settings
 from simulator.training.overlap import Layers, TensorBucket, gradients_of
 from simulator.training.prediction.buckets import ddp_buckets, timed_buckets
 from simulator.training.runtime.combine.groups import enter
@@ -44,9 +45,17 @@ class Bucket(NamedTuple):
 
 
 class Buckets:
-    """Splits gradients into buckets that can be all-reduced during the backward pass.
+    """Splits gradients into buckets that can be all-reduced or pushed during the backward pass.
 
     *count* is the option `buckets`, and *settings* has the other options.
+
+    Attributes
+    ----------
+    fractions : list of float
+        The fraction of the gradient in each bucket.
+    on_computed : callable, optional
+        Set if the buckets are pushed to servers. It is called with a worker and the number of its
+        finished buckets, after each bucket but the last.
     """
 
     def __init__(
@@ -58,6 +67,8 @@ class Buckets:
         settings: Settings = DEFAULTS,
     ):
         settings = replace(settings, buckets=count)
+        if settings.barrier is not None:  # a server's buckets affect only timing, as for a raw mean
+            settings = replace(settings, aggregation=MEAN, compression=[])
         self._costs = costs
         self._usage = usage
         model, large = experiment.learning.model, experiment.scale.large
@@ -66,8 +77,11 @@ class Buckets:
             self._buckets = [Bucket(slice(None), share) for share in _shares(self._tensors)]
         else:
             self._buckets = _sliced_buckets(model, large, settings)
-        elements = [bucket.elements for bucket in self._tensors]
-        self._fractions = np.divide(elements, sum(elements)).tolist()
+        sizes = [bucket.elements for bucket in self._tensors] or [
+            len(range(model.dimension)[bucket.part]) for bucket in self._buckets
+        ]
+        self.fractions: list[float] = np.divide(sizes, sum(sizes)).tolist()
+        self.on_computed: Callable[[NodeState, int], None] | None = None
         self.are_several = len(self._buckets) > 1
         self._phase_sizes: dict[Exchange, list[list[Any]]] = {}
         if not self.are_several:  # one bucket is what the options ask for
@@ -81,20 +95,29 @@ class Buckets:
 
     def apply(self) -> bool:
         """Return whether gradient bucketing is active in this run."""
-        return self.are_several and self._usage.has('all_reduce')
+        return self.are_several and (self.on_computed is not None or self._usage.has('all_reduce'))
 
     def affect_only_timing(self, node: NodeState) -> bool:
         """Return whether *node* sends its gradient with `send`, and not slice by slice."""
         return len(self._tensors) > 1 and 'contribution' in node.calls
 
     def start_backward_pass(self, node: NodeState, gradient: Vector) -> Work:
-        """Start the backward pass, and return a `Work` that ends when the first bucket is ready."""
+        """Start the backward pass, and return a `Work` that ends when the first bucket is ready.
+
+        If the buckets are pushed to servers, they leave by themselves, and it ends with the last.
+        """
+        self._usage.applied.update(BUCKET_OPTIONS)
         stages = self._costs.run_step_in_stages(node, [bucket.share for bucket in self._buckets])
+        if self.on_computed is not None:
+            *earlier, last = stages
+            for count, stage in enumerate(earlier, 1):
+                stage.then(partial(self.on_computed, node, count))
+            last.result = gradient
+            return last
         first = next(stages)
         first.result = gradient
         parts = [bucket.part for bucket in self._buckets]
         node.backward_pass = gradient, zip(parts, chain([first], stages), strict=True)
-        self._usage.applied.update(BUCKET_OPTIONS)
         return first
 
     def parts(self, node: NodeState, vector: Vector | None) -> Iterable[tuple[slice, Work]]:
@@ -121,7 +144,7 @@ class Buckets:
         Returns the `Work` of the last collective, and the time at which the pass ended.
         """
         compressed = []
-        for fraction, (_, stage) in zip(self._fractions, self.parts(node, vector), strict=True):
+        for fraction, (_, stage) in zip(self.fractions, self.parts(node, vector), strict=True):
             seconds = entry.encode_seconds * fraction
             compressed.append(
                 self._costs.occupy(node, seconds, 'compress', 'compute') if seconds else stage

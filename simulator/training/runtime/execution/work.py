@@ -47,6 +47,13 @@ class Work:
         """Whether the operation has ended."""
         return self.callbacks is None
 
+    def then(self, callback: Callable[[], None]) -> None:
+        """Call *callback* when the operation ends, or at once if it has ended."""
+        if self.callbacks is None:
+            callback()
+        else:
+            self.callbacks += (lambda _: callback(),)
+
     def finish(self, result: Any = None) -> None:
         """End the operation now with *result*."""
         self.result = result

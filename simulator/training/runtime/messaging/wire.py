@@ -67,6 +67,11 @@ class Wire:
         """Put a message into the node's own inbox, at no cost."""
         self._transport.hand_over(node.device, message, box=self.inboxes[node.id])
 
+    def recall_all(self) -> None:
+        """Discard all program messages that are still in flight."""
+        for envelope in self.in_transit():
+            envelope.callbacks = ()
+
     def in_transit(self) -> list[Envelope]:
         """Return the envelopes of all program messages that are still in flight."""
         return [

@@ -100,8 +100,7 @@ class Redelivery:
     def recall_all(self) -> None:
         """Discard all in-flight messages and all messages saved for redelivery."""
         self._kept.clear()
-        for envelope in self._wire.in_transit():
-            envelope.callbacks = ()
+        self._wire.recall_all()
 
     def _keep(self, node: NodeState, envelope: Envelope, *, had_arrived: bool) -> None:
         message = envelope.payload

@@ -1,0 +1,293 @@
+"""Carry a synchronous server's models and gradients as real systems do.
+
+The GPUs of a machine sum their gradients before they send them, and share one copy of the model.
+Buckets leave as soon as they exist. Programs still send and receive one whole message per worker
+and server, which is delivered when its last byte has arrived. Only time and traffic change.
+"""
+
+from __future__ import annotations
+
+from collections import Counter, defaultdict
+from collections.abc import Callable, Iterable, Mapping, Sequence
+from dataclasses import dataclass, field, replace
+from functools import partial
+from math import inf
+from typing import Any
+
+from simulator.cluster.networking.transport import Envelope
+from simulator.training.experiment import Experiment
+from simulator.training.options import Settings
+from simulator.training.runtime.execution.state import NodeState, Roster
+from simulator.training.runtime.lazy.vectors import Vector
+from simulator.training.runtime.messaging.channel import Channel
+from simulator.training.runtime.messaging.inbox import Inbox
+from simulator.training.runtime.messaging.messages import Message, Sent
+from simulator.training.runtime.messaging.pipelines import Pipeline, pull_stages, push_stages
+from simulator.training.runtime.messaging.wire import Wire
+
+Envelopes = dict[NodeState, Envelope]  # by worker
+
+
+@dataclass(eq=False)
+class Transfer:
+    """The messages between a server and some workers of one machine, which travel as one.
+
+    Attributes
+    ----------
+    envelopes : dict
+        The messages that the programs have sent so far, by worker.
+    computed : dict
+        For a push: the number of buckets that each worker has ready.
+    deadline : float
+        For a push: the time at which the server stops waiting for it.
+    """
+
+    server: NodeState
+    workers: Sequence[NodeState]
+    round: int
+    is_push: bool
+    envelopes: Envelopes = field(default_factory=dict)
+    computed: Counter[NodeState] = field(default_factory=Counter)
+    deadline: float = inf
+    pipeline: Pipeline = field(init=False)
+
+
+class ServerWire(Wire):
+    """A `Wire` for workers that answer each model from a server with one gradient.
+
+    Parameters
+    ----------
+    machines : mapping of int to int
+        The machine of each device whose vectors are summed with those of its neighbors.
+    fractions : sequence of float
+        The fraction of the gradient in each bucket. Every bucket is spread over all servers.
+    """
+
+    def __init__(
+        self,
+        experiment: Experiment,
+        inboxes: Mapping[int, Inbox],
+        settings: Settings,
+        roster: Roster,
+        channel: Channel,
+        machines: Mapping[int, int],
+        fractions: Sequence[float],
+    ):
+        super().__init__(experiment, inboxes)
+        self._cluster = experiment.cluster
+        self._last_round = experiment.scoreboard.stop.rounds
+        self._roster = roster
+        self._channel = channel
+        self._fractions = fractions
+        self._has_timeout = settings.barrier is not None and settings.barrier.has_timeout
+        self._servers = [roster.nodes[id_] for id_ in roster.servers]
+        workers = [roster.nodes[id_] for id_ in roster.workers]
+        self._machine_of = {worker: machines.get(worker.device, worker) for worker in workers}
+        self._workers_of = defaultdict[Any, list[NodeState]](list)  # by machine
+        for worker, machine in self._machine_of.items():
+            self._workers_of[machine].append(worker)
+        self._replies_early = settings.updates_by_bucket and not any(
+            map(_attacks_timing, roster.nodes.values())
+        )
+        self._active: dict[Transfer, None] = {}
+        self._new_pulls = defaultdict[tuple[NodeState, Message, Any], Envelopes](dict)
+        self._pull_sizes: dict[NodeState, float] = {}  # by server
+        self._early_pulls: dict[tuple[NodeState, Any], Transfer] = {}  # by server and machine
+        self._awaiting: dict[tuple[NodeState, NodeState], Transfer] = {}  # by worker and server
+        self._arrived = Counter[tuple[NodeState, int, int]]()  # workers per server, round, bucket
+
+    def carry(self, node: NodeState, target: NodeState, message: Message, size: float) -> Envelope:
+        """Send a message, and return its arrival event.
+
+        Control messages, models for workers that are down, and the messages of timing attackers
+        travel by themselves.
+        """
+        has_vector = any(isinstance(value, Vector) for value in vars(message).values())
+        is_for_absent_worker = target.host == 'worker' and target.device in self._cluster.down
+        if not has_vector or is_for_absent_worker or _attacks_timing(node):
+            return super().carry(node, target, message, size)
+        self.record(node, target, size)
+        inbox = self.inboxes[target.id]
+        now = self._clock.now
+        envelope = Envelope(node.device, target.device, size, message, now, inbox, (inbox.put,))
+        if node.host == 'worker':
+            self._add_gradient(node, target, envelope)
+            return envelope
+        if not self._new_pulls:  # the server may send the model to further workers at this instant
+            self._after(0.0, self._start_new_pulls)
+        self._new_pulls[node, message, self._machine_of[target]][target] = envelope
+        return envelope
+
+    def carry_to_all(
+        self, node: NodeState, targets: Iterable[int], message: Message, size: float
+    ) -> Sent:
+        """Send the same message to several nodes."""
+        nodes = self._roster.nodes
+        return Sent(self.carry(node, nodes[target], message, size) for target in targets)
+
+    def bucket_computed(self, worker: NodeState, count: int) -> None:
+        """Record that the backward pass of *worker* has completed *count* buckets, but not all."""
+        for server in self._servers:
+            if push := self._awaiting.get((worker, server)):
+                push.computed[worker] = count
+                self._release_push(push)
+
+    def crashed(self, device: int) -> None:
+        """Restart the transfers in which a crashed device took part, without that device."""
+        self._start_new_pulls()
+        self._cancel_early_pulls()  # they may include a gradient that the server will discard
+        for transfer in list(self._active):
+            survivors = [worker for worker in transfer.workers if worker.device != device]
+            if transfer.server.device == device:
+                self._close(transfer)
+            elif len(survivors) < len(transfer.workers):
+                self._regroup(transfer, survivors)
+
+    def recall_all(self) -> None:
+        """Discard all program messages that are still in flight."""
+        super().recall_all()
+        self._new_pulls.clear()
+        self._cancel_early_pulls()
+        for transfer in list(self._active):
+            self._close(transfer)
+
+    # Pushes
+
+    def _add_gradient(self, worker: NodeState, server: NodeState, envelope: Envelope) -> None:
+        """Add a complete gradient to the push that awaits it, or else send it by itself."""
+        if (worker, server) not in self._awaiting:
+            self._open(Transfer(server, [worker], envelope.payload.round, is_push=True))
+        push = self._awaiting.pop((worker, server))
+        push.envelopes[worker] = envelope
+        push.computed[worker] = len(self._fractions)
+        self._release_push(push)
+        if len(push.envelopes) == 1:
+            self._limit_wait(push)
+
+    def _release_push(self, push: Transfer) -> None:
+        """Send the buckets that all workers of *push* have computed."""
+        if count := min(push.computed[worker] for worker in push.workers):
+            sizes = [envelope.size for envelope in push.envelopes.values()]
+            size = max(sizes) if sizes else self._channel.typical_size(len(push.server.initial))
+            push.pipeline.release(count, size)
+
+    def _limit_wait(self, push: Transfer) -> None:
+        """Let finished workers wait for their neighbors for half of the time until the deadline."""
+        if push.deadline < inf and len(push.envelopes) < len(push.workers):
+            seconds = max(0.0, push.deadline - self._clock.now) / 2
+            self._after(seconds, partial(self._leave_stragglers_behind, push))
+
+    def _leave_stragglers_behind(self, push: Transfer) -> None:
+        stragglers = [worker for worker in push.workers if worker not in push.envelopes]
+        if push in self._active and stragglers:
+            self._regroup(push, list(push.envelopes), stragglers)
+
+    # Pulls
+
+    def _start_new_pulls(self) -> None:
+        """Send the models of this instant, and await the gradients that will answer them."""
+        new_pulls, self._new_pulls = self._new_pulls, defaultdict(dict)
+        for (server, message, machine), envelopes in new_pulls.items():
+            workers = list(envelopes)
+            pull = self._early_pulls.pop((server, machine), None)
+            if pull is not None and pull.workers != workers:
+                self._close(pull)
+                pull = None
+            pull = pull or self._open(Transfer(server, workers, message.round, is_push=False))
+            pull.envelopes = envelopes
+            self._pull_sizes[server] = envelopes[workers[0]].size
+            pull.pipeline.release(len(self._fractions), self._pull_sizes[server])
+            if senders := [worker for worker in workers if not _attacks_timing(worker)]:
+                deadline = self.inboxes[server.id].deadline if self._has_timeout else inf
+                self._open(Transfer(server, senders, message.round, True, deadline=deadline))
+
+    def _reply_early(self, push: Transfer, count: int) -> None:
+        """Send the first *count* buckets of the next model once all workers have pushed them."""
+        server = push.server
+        key = server, push.round, count
+        self._arrived[key] += len(push.workers)
+        if self._arrived[key] < len(self._machine_of):
+            return
+        del self._arrived[key]
+        for machine, workers in self._workers_of.items():
+            if (server, machine) not in self._early_pulls:
+                pull = self._open(Transfer(server, workers, push.round + 1, is_push=False))
+                self._early_pulls[server, machine] = pull
+            self._early_pulls[server, machine].pipeline.release(count, self._pull_sizes[server])
+
+    def _cancel_early_pulls(self) -> None:
+        for pull in self._early_pulls.values():
+            self._close(pull)
+        self._early_pulls.clear()
+        self._arrived.clear()
+
+    # Both directions
+
+    def _open(self, transfer: Transfer) -> Transfer:
+        """Give a transfer its pipeline, and make a push await the gradients that it lacks."""
+        server = transfer.server
+        gpus = list(dict.fromkeys(worker.device for worker in transfer.workers))
+        stages = push_stages if transfer.is_push else pull_stages
+        transfer.pipeline = Pipeline(
+            self._transport,
+            stages(gpus, server.device, server.number, len(self._servers)),
+            self._fractions,
+            ('gradient' if transfer.is_push else 'model', transfer.round),
+            partial(self._buckets_arrived, transfer),
+        )
+        self._active[transfer] = None
+        for worker in transfer.workers if transfer.is_push else ():
+            if worker not in transfer.envelopes:
+                self._await(worker, transfer)
+        return transfer
+
+    def _await(self, worker: NodeState, push: Transfer) -> None:
+        """Make *push* the only one that waits for the worker's next gradient to its server."""
+        if earlier := self._awaiting.get((worker, push.server)):
+            self._regroup(earlier, [other for other in earlier.workers if other is not worker])
+        self._awaiting[worker, push.server] = push
+
+    def _close(self, transfer: Transfer) -> None:
+        transfer.pipeline.cancel()
+        del self._active[transfer]
+        for worker in transfer.workers:
+            if self._awaiting.get((worker, transfer.server)) is transfer:
+                del self._awaiting[worker, transfer.server]
+
+    def _regroup(self, transfer: Transfer, *groups: Sequence[NodeState]) -> None:
+        """Replace a transfer by one per group of its workers.
+
+        These start again from the first bucket, because a sum cannot be taken apart.
+        """
+        self._close(transfer)
+        for workers in filter(None, groups):
+            envelopes = {w: transfer.envelopes[w] for w in workers if w in transfer.envelopes}
+            part = self._open(replace(transfer, workers=workers, envelopes=envelopes))
+            if part.is_push:
+                self._release_push(part)
+                if envelopes:
+                    self._limit_wait(part)
+            else:
+                part.pipeline.release(len(self._fractions), envelopes[workers[0]].size)
+
+    def _buckets_arrived(self, transfer: Transfer, count: int) -> None:
+        if count == len(self._fractions):
+            self._close(transfer)
+            for worker in transfer.workers:
+                _deliver(transfer.envelopes[worker])
+        elif transfer.is_push and self._replies_early and transfer.round != self._last_round:
+            self._reply_early(transfer, count)
+
+    def _after(self, seconds: float, callback: Callable[[], None]) -> None:
+        self._clock.timeout(seconds).callbacks.append(lambda _: callback())
+
+
+def _attacks_timing(node: NodeState) -> bool:
+    """Return whether a node may delay, withhold or rush its messages, or flood the network."""
+    return node.byzantine is not None and bool(node.byzantine.on('time'))
+
+
+def _deliver(envelope: Envelope) -> None:
+    callbacks, envelope.callbacks = envelope.callbacks, None
+    for callback in callbacks:
+        callback(envelope)
