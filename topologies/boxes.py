@@ -36,6 +36,7 @@ def gpu_nodes(
     intra_node_link: Literal['nvlink', 'pcie'] = 'nvlink',
     pcie_efficiency: Annotated[float, Gt(0), Le(1)] = PCIE_EFFICIENCY,
     tcp_bandwidth: Annotated[BytesPerSecond, Gt(0)] = TCP_BANDWIDTH,
+    colocate_servers: bool = False,
 ) -> Graph:
     """Multi-GPU nodes, each with a fast internal switch, connected by a slower network.
 
@@ -73,13 +74,16 @@ def gpu_nodes(
     tcp_bandwidth : float
         Maximum rate of a node or server in each direction under `cluster.transport: tcp`, over all
         its cards. Replace it with the rate that you have measured, such as with iperf.
+    colocate_servers : bool
+        Run the servers on the GPU nodes, assigned in turn. Each then shares its node's network
+        cards, has an intra-node link like a GPU, and fails with its node.
 
     Returns
     -------
     networkx.Graph
         The hosts, then one switch per node, the network's switch and any leaf switches.
-        ``group`` is the index of a GPU's node; each server is a group of its own. The graph has
-        the attributes ``nics_per_node`` and ``tcp_bandwidth``.
+        ``group`` is the index of a host's node; each separate server is a group of its own. The
+        graph has the attributes ``nics_per_node`` and ``tcp_bandwidth``.
 
     References
     ----------
@@ -94,6 +98,8 @@ def gpu_nodes(
     >>> sorted(gpu_nodes(workers=16, nic='per_node').neighbors(18))
     [16, 17]
     """
+    if colocate_servers and not servers:
+        raise TopologyError('gpu_nodes: `colocate_servers` requires servers. Set `servers`.')
     hosts = workers + servers
     node_count = ceil(workers / gpus_per_node)
     network = hosts + node_count
@@ -108,8 +114,10 @@ def gpu_nodes(
     nics = nic if isinstance(nic, int) else 1 if nic == 'per_node' else gpus_per_node
     graph.graph.update(nics_per_node=nics, tcp_bandwidth=tcp_bandwidth)
     efficiency = pcie_efficiency if intra_node_link == 'pcie' else 1.0
+    machines = [gpu // gpus_per_node for gpu in range(workers)]
+    machines += [k % node_count if colocate_servers else node_count + k for k in range(servers)]
     graph.add_edges_from(
-        ((gpu, hosts + gpu // gpus_per_node) for gpu in range(workers)),
+        ((host, hosts + node) for host, node in enumerate(machines) if node < node_count),
         bandwidth=intra_node_bandwidth * efficiency,
         latency=intra_node_latency,
         intra_node=True,
@@ -128,10 +136,10 @@ def gpu_nodes(
         uplink = nodes_per_leaf * nics / oversubscription
         graph.add_edges_from(((leaf, network) for leaf in switches), scale=uplink)
         on_circle(graph, switches, radius=0.8)
-    graph.add_edges_from((server, network) for server in range(workers, hosts))
-    for node in range(network):
-        group = node // gpus_per_node if node < workers else node - workers + node_count
-        graph.nodes[node]['group'] = group if node < hosts else node - hosts
+    if not colocate_servers:
+        graph.add_edges_from((server, network) for server in range(workers, hosts))
+    for node, group in enumerate([*machines, *range(node_count)]):
+        graph.nodes[node]['group'] = group
     on_circle(graph, range(hosts), radius=3.0)
     on_circle(graph, range(hosts, network), radius=1.5)
     graph.nodes[network].update(x=0.0, y=0.0)

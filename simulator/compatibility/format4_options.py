@@ -33,6 +33,7 @@ OLD_BEHAVIOR: dict[str, Any] = {
     'cluster.device.step_time': None,
     'cluster.overrides.devices.samples_per_second': None,
     'cluster.overrides.devices.step_time': None,
+    'topologies:gpu_nodes.colocate_servers': False,
     'training:parameter_server.buckets': 1,
     'training:parameter_server.bucket_cap_mb': None,
     'training:parameter_server.bucket_timing': None,

@@ -50,8 +50,8 @@ def node_failures(
 ) -> None:
     """Crash whole nodes at a constant failure rate or according to a trace.
 
-    All GPUs of the node crash. They return when a spare (`checkpoint.spare_nodes`) or a repaired
-    node takes its place. In a topology without multi-GPU nodes, each worker is a node.
+    All GPUs and servers of the node crash. They return when a spare (`checkpoint.spare_nodes`) or a
+    repaired node takes its place. In a topology without multi-GPU nodes, each worker is a node.
 
     Parameters
     ----------
@@ -91,12 +91,12 @@ def node_failures(
 
 
 def _nodes(cluster: Cluster) -> list[list[int]]:
-    """Group the GPUs into nodes by the intra-node switch that they are connected to."""
+    """Group the GPUs into nodes by their intra-node switch, with the servers that share it."""
     graph, nodes = cluster.graph, dict[int, list[int]]()
     for host in range(cluster.network.hosts):
-        if graph.nodes[host].get('role') in ('worker', 'gpu'):
-            switches = (other for other, edge in graph[host].items() if edge.get('intra_node'))
-            nodes.setdefault(next(switches, host), []).append(host)
+        switch = next((end for end, edge in graph[host].items() if edge.get('intra_node')), host)
+        if graph.nodes[host].get('role') in ('worker', 'gpu') or switch in nodes:
+            nodes.setdefault(switch, []).append(host)
     return list(nodes.values())
 
 

@@ -238,3 +238,34 @@ def test_buckets_are_rejected_if_the_gradient_cannot_leave_in_parts(buckets, opt
     text = yaml.safe_dump(settings(nodes(), options | buckets))
     with pytest.raises(ScenarioError, match='before it is complete'):
         load_text(text)
+
+
+# Servers on the workers' machines
+
+
+@pytest.mark.parametrize(('machines', 'servers'), [(2, 2), (4, 4), (4, 1), (4, 8)])
+def test_colocated_servers_share_the_cards_of_their_machines(simulate, machines, servers):
+    topology = nodes(workers=4 * machines, servers=servers, colocate_servers=True)
+    one_way = (machines - 1) / min(servers, machines)  # a machine's own sum skips its card
+    assert simulate(topology).seconds == approx(ROUNDS * (3 + 2 * one_way))
+
+
+def test_pushes_and_pulls_of_colocated_servers_compete_for_the_cards(step):
+    topology = nodes(workers=16, servers=4, colocate_servers=True)
+    ring = 2 * 3 / 4 * 8  # each card carries as much as in a ring all-reduce
+    assert step(topology, {'buckets': 4}, card=1 / 8) == approx(1.5 + ring)
+
+
+@pytest.mark.parametrize(('colocate', 'down'), [(False, {4, 5, 6, 7}), (True, {4, 5, 6, 7, 9})])
+def test_a_colocated_server_fails_with_its_node(simulate, tmp_path, colocate, down):
+    (tmp_path / 'failures.csv').write_text('device,from,to\n1,2,3\n')
+    fault = {'node_failures': {'trace': str(tmp_path / 'failures.csv')}}
+    result = simulate(nodes(servers=2, colocate_servers=colocate), {'replicas': 1}, faults=[fault])
+    spans = table(result.folder, 'spans')
+    assert set(spans[spans.activity == 'down'].device) == down
+    assert result.summary['rounds'] == ROUNDS
+
+
+def test_colocation_without_servers_is_rejected():
+    with pytest.raises(ScenarioError, match='requires servers'):
+        load_text(yaml.safe_dump(settings(nodes(servers=0, colocate_servers=True))))

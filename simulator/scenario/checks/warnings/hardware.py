@@ -146,7 +146,8 @@ def link_options(cluster: Cluster, key: str) -> str:
 def _unused_links(cluster: Cluster, graph: nx.Graph[int]) -> Iterator[str]:
     """Yield a warning for the settings of a network that one GPU node does not use."""
     switches = {max(ends) for *ends, data in graph.edges.data() if data.get('intra_node')}
-    if len(switches) != 1 or nodes_with(graph, 'server'):
+    servers = nodes_with(graph, 'server')
+    if len(switches) != 1 or any(switches.isdisjoint(graph[server]) for server in servers):
         return
     keys = ('bandwidth', 'upload', 'latency', 'loss', 'packet_loss')
     paths = [f'`cluster.link.{key}`' for key in keys if _is_set(cluster, key)]
