@@ -122,11 +122,13 @@ def _added_workers(scenario: Scenario) -> dict[Place, Any]:
     """
     topology = scenario.cluster.topology
     workers = topology.options.get('workers')
+    is_grouped = scenario.cluster.worker_per_node
     changes: dict[Place, Any] = {}
     for role in WORKER_ROLES:
         section = getattr(scenario.adversary, role, None)
         if section and section.added and section.count is not None and isinstance(workers, int):
-            workers += section.count
+            per_worker = topology.options.get('gpus_per_node', 1) if is_grouped else 1
+            workers += section.count * per_worker
             [(name, options)] = topology.plain().items()  # type: ignore[union-attr]
             changes['cluster', 'topology'] = {name: {**options, 'workers': workers}}
             resolved = section.model_dump(by_alias=True, exclude_none=True, exclude={'added'})

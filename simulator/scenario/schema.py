@@ -145,6 +145,11 @@ class Cluster(Section):
 
     topology: Annotated[Choice, TOPOLOGIES]
     """Network topology, including the number of workers and servers."""
+    worker_per_node: Annotated[bool, Alias('worker_per_machine')] | None = None
+    """Make each GPU node one worker, which sums its GPUs' gradients before it sends anything.
+
+    `learning.batch_size` stays the batch of one GPU. By default, each GPU is a worker.
+    """
     link: Link = Link()
     """Bandwidth, latency and loss of every link."""
     transport: Annotated[Choice, TRANSPORTS] | None = None

@@ -24,6 +24,7 @@ from simulator.training.diagnosis.after_run import diagnose
 from simulator.training.diagnosis.participation import Participation
 from simulator.training.exchange_rules import fits_exchange, resolve_exchange
 from simulator.training.experiment import Experiment
+from simulator.training.machines.costs import MachineCosts
 from simulator.training.memory import of_programs, with_declared
 from simulator.training.options import (
     NEEDS,
@@ -143,7 +144,7 @@ class Algorithm:
         own = {name: value for name, value in options.items() if name in self.own}
         shared = {name: value for name, value in options.items() if name not in self.own}
         programs = self._build(len(experiment.workers), **own)
-        costs = GroupCosts if experiment.groups else ComputeCosts
+        costs = _cost_model(experiment)
         settings = self._settings(shared, own, programs, len(experiment.workers))
         runtime = Runtime(experiment, programs, settings, costs)
         clients = None
@@ -300,6 +301,13 @@ class Algorithm:
         if name := self._declared.steps_option:
             return options[name] if isinstance(options[name], int) else None
         return None if self._calls is None else options.get('local_steps', 1)
+
+
+def _cost_model(experiment: Experiment) -> type[ComputeCosts]:
+    """Return the cost model for the run's kind of worker."""
+    if experiment.groups:
+        return GroupCosts
+    return MachineCosts if experiment.machines else ComputeCosts
 
 
 def _own_options(functions: Iterable[Callable[..., Any]]) -> dict[str, inspect.Parameter]:

@@ -16,6 +16,8 @@ from simulator.signatures import Choice
 from simulator.training.adversary import Adversary
 from simulator.training.diagnosis.overbooking import Overbooking
 from simulator.training.ledger import PrivacyLedger
+from simulator.training.machines.grouping import NodeGrouping
+from simulator.training.machines.machine import Machine
 from simulator.training.memory import moments_of
 from simulator.training.plans.deployment import Deployment
 from simulator.training.plans.group import GpuGroup
@@ -50,6 +52,9 @@ class Experiment:
         The description of the run from its scenario; see `info`.
     privacy : PrivacyLedger
         The privacy that this run and the runs behind its checkpoints have spent.
+    node_grouping : NodeGrouping, optional
+        With `cluster.worker_per_node`: the GPUs of each worker. `machines` has one `Machine` per
+        worker with several GPUs.
     workers, servers : list of int
         The devices of each role. Data shard i is on ``workers[i]``.
     participants : set of int
@@ -70,6 +75,7 @@ class Experiment:
     deployment: Deployment | None = None
     run_info: RunInfo | None = None
     privacy: PrivacyLedger = field(default_factory=PrivacyLedger)
+    node_grouping: NodeGrouping | None = None
 
     def __post_init__(self) -> None:
         self.cluster = cluster = self.scoreboard.cluster
@@ -84,6 +90,11 @@ class Experiment:
             links = StripedLinks(cluster, deployment.network, deployment.stripes)
             workers = range(deployment.workers)
             self.groups = [GpuGroup(cluster, deployment, worker, links) for worker in workers]
+        self.machines: list[Machine] = []
+        if nodes := self.node_grouping:
+            StripedLinks(cluster, nodes.network, nodes.stripes)  # it registers with the cluster
+            speeds = nodes.devices.speed
+            self.machines = [Machine(cluster, gpus, speeds) for gpus in nodes.gpus if len(gpus) > 1]
         # Training algorithms can rely on this: scenarios without `learning` are rejected.
         self.learning: Learning = self.scoreboard.learning  # type: ignore[assignment]
         if self.scoreboard.learning is not None:

@@ -43,7 +43,7 @@ class RunInfo:
     devices: Devices | None = None  # the speed and memory of the hosts
     link_settings: LinkSettings = field(default_factory=LinkSettings)  # routing and link sharing
     seed: int = 0
-    batch: int | None = None  # batch size, if it is the same for all workers
+    batch: int | None = None  # batch size per device, if it is the same for all workers
     byzantine_at: tuple[int, ...] = ()  # indices of the Byzantine workers, if known
     model: Model | None = None  # if the run trains a model
     inputs: tuple[int, ...] = ()  # the shape of one input sample

@@ -107,14 +107,17 @@ class TcpModel:
         Every GPU sends its shard on streams of its own. A message waits for its slowest shard, so
         the first GPU gets the slowest value of each setting.
         """
+        return self.sharded_over(np.arange(workers * gpus).reshape(workers, gpus))
+
+    def sharded_over(self, senders: NDArray[np.int64]) -> TcpModel:
+        """Like `sharded`, given the host that sends each shard, with shape (workers, shards)."""
         endpoints = self.hosts.copy()
-        by_worker = self.hosts[: workers * gpus].reshape(workers, gpus)
-        leaders = endpoints[: workers * gpus : gpus]
+        by_worker, leaders = self.hosts[senders], senders[:, 0]
         for name in ('window', 'streams', 'is_bbr'):
-            leaders[name] = by_worker[name].min(axis=1)
+            endpoints[name][leaders] = by_worker[name].min(axis=1)
         for name in ('overhead', 'overhead_per_byte', 'restarts', 'samples_losses'):
-            leaders[name] = by_worker[name].max(axis=1)
-        leaders['shards'] = gpus
+            endpoints[name][leaders] = by_worker[name].max(axis=1)
+        endpoints['shards'][leaders] = [len(set(hosts)) for hosts in senders.tolist()]
         return replace(self, hosts=endpoints)
 
 

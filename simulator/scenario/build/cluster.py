@@ -23,6 +23,7 @@ from simulator.cluster.selectors import links_named, nodes_named
 from simulator.diagnostics.errors import TopologyError
 from simulator.scenario.schema import Cluster
 from simulator.seeds import Seeds
+from simulator.training.machines.grouping import NodeGrouping
 from simulator.training.plans.deployment import Deployment
 from simulator.training.run_info import nodes_with
 from topologies.boxes import limit_tcp_bandwidth
@@ -56,6 +57,7 @@ class ClusterSetup(NamedTuple):
     workers: int
     plans: dict[Any, Any] | None = None  # cache of the collectives planned on it
     deployment: Deployment | None = None  # with `parallelism`: the GPUs of each worker
+    node_grouping: NodeGrouping | None = None  # the same with `cluster.worker_per_node`
 
 
 class ClusterBuilder:

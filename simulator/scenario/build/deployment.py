@@ -1,7 +1,8 @@
-"""Build the deployment that the `parallelism` section describes."""
+"""Build the workers that `parallelism` or `cluster.worker_per_node` forms from several GPUs."""
 
 from __future__ import annotations
 
+from collections.abc import Sequence
 from dataclasses import replace
 from math import lcm
 
@@ -11,11 +12,12 @@ from simulator.cluster.cluster import Devices
 from simulator.cluster.networking.network import Network
 from simulator.diagnostics.errors import Problem, ScenarioError
 from simulator.learning.profiles.architecture import Architecture
-from simulator.scenario.build.cluster import device_profile_of, link_settings_of
+from simulator.scenario.build.cluster import ClusterSetup, device_profile_of, link_settings_of
 from simulator.scenario.schema import Scenario
 from simulator.scenario.sections.parallelism import Parallelism
+from simulator.training.machines.grouping import NodeGrouping, gpus_by_node
 from simulator.training.memory import moments_of
-from simulator.training.plans.deployment import Deployment
+from simulator.training.plans.deployment import Deployment, consecutive_groups
 from simulator.training.plans.plan import ParallelPlan
 from simulator.training.run_info import nodes_with
 
@@ -73,3 +75,27 @@ def deployment_of(
         or any(not fault.properties.only_crashes for fault in cluster.faults),
         checks_memory=scenario.parallelism.check_memory,
     )
+
+
+def worker_gpus(scenario: Scenario, graph: nx.Graph[int]) -> Sequence[Sequence[int]]:
+    """Return the GPUs of each worker, or no groups if every device is a worker by itself."""
+    if scenario.parallelism is not None:
+        size = plan_of(scenario.parallelism, site_size(graph)).gpus
+        return consecutive_groups(len(nodes_with(graph, 'worker')), size)
+    return gpus_by_node(graph) if scenario.cluster.worker_per_node else ()
+
+
+def group_gpus(scenario: Scenario, world: ClusterSetup) -> ClusterSetup:
+    """Return a view of the cluster in which each group of GPUs acts as one worker.
+
+    `parallelism` or `cluster.worker_per_node` defines the groups. Without them, *world* is returned
+    unchanged.
+    """
+    graph, network, devices, *_ = world
+    if deployment := deployment_of(scenario, graph, network, devices):
+        return ClusterSetup(*deployment.grouping.apply(graph), deployment.workers, {}, deployment)
+    if gpus := worker_gpus(scenario, graph):
+        servers = tuple(nodes_with(graph, 'server'))
+        nodes = NodeGrouping(gpus, network, devices, link_settings_of(scenario.cluster), servers)
+        return ClusterSetup(*nodes.apply(graph), len(gpus), {}, node_grouping=nodes)
+    return world

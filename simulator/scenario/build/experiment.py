@@ -60,6 +60,7 @@ def build_experiment(
         schedule=_schedule(scenario.learning),
         adversary=setup.adversary,
         deployment=setup.cluster.deployment,
+        node_grouping=setup.cluster.node_grouping,
         run_info=info,
         privacy=build_ledger(scenario.learning, scenario.seed, learning),
     )

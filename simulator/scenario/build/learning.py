@@ -104,9 +104,16 @@ def _check_standard_samples(section: Section, data: Dataset) -> None:
 
 
 def assemble_learning(
-    section: Section, seed: int, data: Dataset, shards: Shards, model: Model
+    section: Section,
+    seed: int,
+    data: Dataset,
+    shards: Shards,
+    model: Model,
+    gpus: Sequence[int] = (),
 ) -> Learning:
     """Initialize the model and the workers' batches.
+
+    *gpus* is as in `batch_sizes`.
 
     Raises
     ------
@@ -119,7 +126,7 @@ def assemble_learning(
         data, model = distill(section.distillation, data, model, seed)
     model, batches = (
         convert_to_backend(section, model),
-        batch_sizes(section.batch_size, len(shards)),
+        batch_sizes(section.batch_size, len(shards), gpus),
     )
     if section.eval_batch_size and (isinstance(model, Network) or is_torch_model(model)):
         model.eval_batch_size = section.eval_batch_size

@@ -27,6 +27,9 @@ def predict_metrics(scenario: Scenario, info: RunInfo | None = None) -> dict[str
     """
     info = info or build_run_info(scenario)
     predictions = closed_forms(scenario, info)
+    if scenario.cluster.worker_per_node:  # the closed forms omit the sums within nodes
+        omitted = {*_TRAFFIC, *_TIMES, 'busy_seconds'}
+        predictions = {name: value for name, value in predictions.items() if name not in omitted}
     if _attack_changes_traffic(scenario):
         predictions = {name: value for name, value in predictions.items() if name not in _TRAFFIC}
     if held := memory_requirements(scenario, info):

@@ -78,13 +78,14 @@ def _count_moments(setup: RunSetup) -> int:
 
 
 def _common_batch_size(scenario: Scenario, setup: LearningSetup | None) -> int | None:
-    """Return the batch size if all workers use the same size, and None otherwise."""
+    """Return the batch size per device if all use the same size, and None otherwise."""
     if setup is None or scenario.learning is None:
         return None
     shards = setup.shards
     sizes = batch_sizes(scenario.learning.batch_size, len(shards))
     distinct = {
-        len(shard) if size is None else size for shard, size in zip(shards, sizes, strict=True)
+        ceil(len(shard) / gpus) if size is None else size
+        for shard, size, gpus in zip(shards, sizes, setup.gpus or [1] * len(shards), strict=True)
     }
     return distinct.pop() if len(distinct) == 1 else None
 
@@ -117,7 +118,7 @@ def samples_per_round(scenario: Scenario, setup: LearningSetup | None) -> int:
     steps = scenario.training.properties.steps_per_round(**scenario.training.options)
     if steps is None:
         return 0
-    sizes = batch_sizes(scenario.learning.batch_size, len(setup.shards))
+    sizes = batch_sizes(scenario.learning.batch_size, len(setup.shards), setup.gpus)
     return steps * sum(
         len(shard) if size is None else size
         for shard, size in zip(setup.shards, sizes, strict=True)

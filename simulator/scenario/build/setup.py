@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from collections.abc import Sequence
 from functools import cached_property
 from typing import NamedTuple
 
@@ -22,7 +23,7 @@ from simulator.scenario.build.cluster import (
     link_settings_of,
     shared_builder,
 )
-from simulator.scenario.build.deployment import deployment_of, plan_of, site_size
+from simulator.scenario.build.deployment import group_gpus, worker_gpus
 from simulator.scenario.build.learning import build_model, load_and_partition, load_dataset
 from simulator.scenario.build.run_info import describe_run
 from simulator.scenario.build.speeds import measured_sections, with_measured_speeds
@@ -30,7 +31,7 @@ from simulator.scenario.schema import Scenario
 from simulator.seeds import Seeds
 from simulator.training import RunInfo
 from simulator.training.adversary import Adversary
-from simulator.training.plans.deployment import grouped_graph
+from simulator.training.machines.grouping import gpus_by_node, with_leaders_as_workers
 
 JITTER_SAMPLE = 65536  # samples that represent the jitter distribution in the fabric
 
@@ -41,6 +42,7 @@ class LearningSetup(NamedTuple):
     data: Dataset
     shards: Shards
     model: Model
+    gpus: Sequence[int] = ()  # with `cluster.worker_per_node`: the GPUs that share each shard
 
 
 def accuracy_keys(scenario: Scenario) -> list[tuple[str, ...]]:
@@ -102,7 +104,7 @@ class RunSetup:
 
     @cached_property
     def cluster(self) -> ClusterSetup:
-        """The cluster as the algorithm sees it: with `parallelism`, a group of GPUs is a worker."""
+        """The cluster as the algorithm sees it: a group of GPUs may be one worker."""
         return group_gpus(self.scenario, self.model_hardware)
 
     @cached_property
@@ -110,10 +112,9 @@ class RunSetup:
         """The topology of `cluster`, which is cheaper to build than its links."""
         if 'cluster' in vars(self):
             return self.cluster.graph
-        graph, section = self._builder.graph, self.scenario.parallelism
-        if section is None:
-            return graph
-        return grouped_graph(graph, plan_of(section, site_size(graph)).gpus)
+        graph = self._builder.graph
+        groups = worker_gpus(self.scenario, graph)
+        return with_leaders_as_workers(graph, groups) if groups else graph
 
     @cached_property
     def link_settings(self) -> LinkSettings:
@@ -170,25 +171,14 @@ class RunSetup:
         """The dataset, shards and model, or None if the run trains no model."""
         if self.scenario.learning is None:
             return None
-        return LearningSetup(*self.partition, self.model)
+        nodes = gpus_by_node(self._builder.graph) if self.scenario.cluster.worker_per_node else ()
+        return LearningSetup(*self.partition, self.model, [len(gpus) for gpus in nodes])
 
     @property
     def info(self) -> RunInfo:
         """The description of the run that every callback of a component receives."""
         # Not cached: it refers to this setup, and a cycle would keep the dataset in memory.
         return describe_run(self)
-
-
-def group_gpus(scenario: Scenario, world: ClusterSetup) -> ClusterSetup:
-    """Return a view of the cluster in which each group of GPUs acts as one worker.
-
-    The `parallelism` section defines the groups. Without it, *world* is returned unchanged.
-    """
-    deployment = deployment_of(scenario, world.graph, world.network, world.devices)
-    if deployment is None:
-        return world
-    graph, network, devices = deployment.grouped(world.graph)
-    return ClusterSetup(graph, network, devices, deployment.workers, {}, deployment)
 
 
 def count_shards(scenario: Scenario, workers: int) -> int:

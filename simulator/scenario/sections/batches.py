@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from collections.abc import Sequence
 from typing import Annotated, Any, TypeAlias
 
 from pydantic import BeforeValidator, WithJsonSchema
@@ -52,7 +53,7 @@ BatchSizes: TypeAlias = Annotated[
 """One batch size, a list of them, or a mapping by worker. `full` means the worker's whole shard."""
 
 
-def batch_sizes(batch: Any, workers: int) -> list[int | None]:
+def batch_sizes(batch: Any, workers: int, gpus: Sequence[int] = ()) -> list[int | None]:
     """Return a list with each worker's batch size, where None means the whole shard.
 
     Parameters
@@ -60,6 +61,8 @@ def batch_sizes(batch: Any, workers: int) -> list[int | None]:
     batch : int, 'full', list of these, or mapping from worker indices to these
         Workers missing from a mapping use 32. Later entries override earlier ones.
     workers : int
+    gpus : sequence of int
+        The number of GPUs of each worker, each of which takes a batch. By default, one.
 
     Raises
     ------
@@ -70,7 +73,12 @@ def batch_sizes(batch: Any, workers: int) -> list[int | None]:
     --------
     >>> batch_sizes({'0..1': 8, '2': 'full'}, 4)
     [8, 8, None, 32]
+    >>> batch_sizes(32, 2, gpus=[8, 3])
+    [256, 96]
     """
+    if gpus:
+        per_gpu = batch_sizes(batch, workers)
+        return [size and size * count for size, count in zip(per_gpu, gpus, strict=True)]
     if isinstance(batch, list):
         if len(batch) != workers:
             raise ScenarioError(

@@ -1,28 +1,21 @@
-"""Group a cluster's GPUs into workers according to a parallel plan.
-
-Training algorithms see each worker as a single device, the worker's first GPU. That device gets the
-compute speed of the whole group, and its links get the combined bandwidth of the links that the
-group's shards use.
-"""
+"""Group a cluster's GPUs into workers according to a parallel plan."""
 
 from __future__ import annotations
 
-from dataclasses import dataclass, field, replace
+from dataclasses import dataclass, field
 from functools import cached_property
 from typing import TYPE_CHECKING
 
-import networkx as nx
 import numpy as np
 from numpy.typing import NDArray
 
 from simulator.cluster.cluster import Devices, LinkSettings
 from simulator.cluster.devices.profile import DeviceProfile
 from simulator.cluster.networking.network import Network
-from simulator.cluster.networking.tcp import TcpModel
 from simulator.learning.profiles.architecture import Architecture
+from simulator.training.machines.grouping import Grouping
 from simulator.training.plans.plan import ParallelPlan
-from simulator.training.plans.stripes import Stripes, find_stripes
-from simulator.training.run_info import nodes_with
+from simulator.training.plans.stripes import Stripes
 
 if TYPE_CHECKING:
     from simulator.training.plans.layout import Layout
@@ -33,13 +26,9 @@ if TYPE_CHECKING:
 Floats = NDArray[np.float64]
 
 
-def grouped_graph(graph: nx.Graph[int], size: int) -> nx.Graph[int]:
-    """Return a copy of a topology in which only the first of every *size* GPUs is a worker."""
-    graph = graph.copy()
-    for number, gpu in enumerate(nodes_with(graph, 'worker')):
-        if number % size:
-            graph.nodes[gpu]['role'] = 'gpu'
-    return graph
+def consecutive_groups(gpus: int, size: int) -> list[range]:
+    """Split the GPUs 0..gpus-1 into groups of *size*."""
+    return [range(first, min(first + size, gpus)) for first in range(0, gpus, size)]
 
 
 @dataclass(frozen=True, eq=False)
@@ -87,9 +76,15 @@ class Deployment:
         return self.profile.sustained_flops / self.devices.speed
 
     @cached_property
+    def grouping(self) -> Grouping:
+        """The view in which each worker's GPUs are one device."""
+        gpus = consecutive_groups(self.workers * self.plan.gpus, self.plan.gpus)
+        return Grouping(gpus, self.network, self.devices, self.settings, self.servers)
+
+    @property
     def stripes(self) -> Stripes:
         """The links that the shards of a message between workers use."""
-        return find_stripes(self.network, self.settings, self.workers, self.plan.gpus, self.servers)
+        return self.grouping.stripes
 
     def layout(self, worker: int) -> Layout:
         """Return a worker's communication groups on the fault-free network."""
@@ -113,35 +108,6 @@ class Deployment:
             layout = self._layout(self._achieved(network), worker)
         factors = self.slowdown if slowdown is None else self.slowdown * slowdown
         return simulate_layout(self.model, self.plan, self.profile, layout, slowdown=factors)
-
-    def grouped(self, graph: nx.Graph[int]) -> tuple[nx.Graph[int], Network, Devices]:
-        """Return the cluster description with each worker's GPUs merged into one device."""
-        size, gpus = self.plan.gpus, self.workers * self.plan.gpus
-
-        def pooled(rates: Floats) -> Floats:
-            rates = rates.copy()
-            rates[:gpus:size] = size * rates[:gpus].reshape(-1, size).min(axis=1)
-            return rates
-
-        speed, reduce = pooled(self.devices.speed), pooled(self.devices.reduce)
-        memory_bandwidth = self.devices.memory_bandwidth
-        if memory_bandwidth is not None:
-            memory_bandwidth = pooled(memory_bandwidth)
-        bandwidth = self.stripes.bandwidth(self.network.bandwidth, self.network.loss)
-        network = replace(self.network, bandwidth=bandwidth, tcp=self.grouped_tcp)
-        return (
-            grouped_graph(graph, size),
-            network,
-            replace(self.devices, speed=speed, reduce=reduce, memory_bandwidth=memory_bandwidth),
-        )
-
-    @cached_property
-    def grouped_tcp(self) -> TcpModel | None:
-        """The TCP settings of messages between workers, which wait for their slowest shard."""
-        if (tcp := self.network.tcp) is None:
-            return None
-        tcp = replace(tcp, packet_loss=self.stripes.packet_loss(tcp.packet_loss))
-        return tcp.sharded(self.workers, self.plan.gpus)
 
     @cached_property
     def _gpus(self) -> GpuNetwork:

@@ -9,8 +9,8 @@ from typing import TYPE_CHECKING
 import numpy as np
 
 from simulator.cluster.cluster import Cluster
-from simulator.cluster.failures.outages import Outage
 from simulator.learning.arrays import Integers
+from simulator.training.machines.grouping import crash_together
 from simulator.training.plans.deployment import Deployment, Floats
 from simulator.training.plans.stripes import StripedLinks
 
@@ -70,8 +70,7 @@ class GpuGroup:
         self._outages: set[tuple[str, int]] = set()  # of all workers, who wait for each other
         self._is_pacing = False
         self._is_stale = False
-        if not cluster.crashable.isdisjoint(self.gpus):
-            cluster.crashable.add(self.leader)
+        crash_together(cluster, self.gpus)
         cluster.on_crash.append(self._crashed)
         cluster.on_return.append(self._returned)
         cluster.fabric.on_device_rate.append(self._rate_changed)
@@ -153,10 +152,6 @@ class GpuGroup:
         return self._deployment.simulate(self._worker, self._steady_slowdown)
 
     @cached_property
-    def _outage(self) -> Outage:
-        return Outage(self._cluster, self.leader, crashes=True)
-
-    @cached_property
     def _links(self) -> Integers:
         return self._deployment.layout(self._worker).links()
 
@@ -164,13 +159,9 @@ class GpuGroup:
         self._cycle_steps = 0
         if device == self.leader:
             self.has_saved = False
-        elif device in self.gpus:
-            self._outage.begin()
 
-    def _returned(self, device: int) -> None:
+    def _returned(self, _: int) -> None:
         self._cycle_steps = 0
-        if device in self.gpus[1:]:
-            self._outage.end_now()
 
     def _track_outage(self, part: tuple[str, int], *, is_down: bool) -> None:
         if is_down != (part in self._outages):

@@ -72,13 +72,16 @@ class Stripes(NamedTuple):
 
 
 def find_stripes(
-    network: Network, settings: LinkSettings, workers: int, size: int, servers: Sequence[int]
+    network: Network, settings: LinkSettings, members: Integers, servers: Sequence[int]
 ) -> Stripes:
-    """Route the shards between *workers* of *size* GPUs each, and to the servers."""
+    """Route the shards between workers, and to the servers.
+
+    *members* holds the GPU that sends each shard, with shape (workers, shards).
+    """
     from simulator.cluster.networking.routes import RouteTable
     from simulator.training.plans.patterns import padded_routes
 
-    members = np.arange(workers * size).reshape(workers, size)
+    workers, size = members.shape
     # Peers at these distances use every kind of route that a worker has.
     distances = [1 << power for power in range((workers - 1).bit_length())]
     pairs = [

@@ -258,6 +258,7 @@ class Runtime:
         )
         lifecycle.on_start.append(membership.starting)
         lifecycle.on_main_return.append(membership.main_returned)
+        lifecycle.on_cancel.append(self.costs.cancel)
         lifecycle.on_interrupt += (
             self.groups.abandon,
             self.redelivery.recall_all,

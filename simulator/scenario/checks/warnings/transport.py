@@ -72,7 +72,7 @@ def _warn_of_unequal_shards(deployment: Deployment) -> None:
             'of all GPUs of a worker the same latency, and keep each worker within one site.',
             kind='approximate_costs',
         )
-    tcp, grouped = deployment.network.tcp, deployment.grouped_tcp
+    tcp, grouped = deployment.network.tcp, deployment.grouping.tcp
     if tcp and grouped and not all(_matches_a_shard(tcp, grouped, routes) for routes in messages):
         warn(
             'The GPUs of a worker differ in their TCP settings or packet loss, and none is the '

@@ -29,7 +29,7 @@ from simulator.training.prediction.buckets import ddp_buckets, timed_buckets
 from simulator.training.runtime.combine.groups import enter
 from simulator.training.runtime.compute.costs import ComputeCosts
 from simulator.training.runtime.execution.state import NodeState
-from simulator.training.runtime.execution.work import Steps, Work, finished_work
+from simulator.training.runtime.execution.work import Steps, Work, after_both, finished_work
 from simulator.training.runtime.lazy.vectors import Vector, cut
 from simulator.training.usage import Usage
 
@@ -107,7 +107,8 @@ class Buckets:
         If the buckets are pushed to servers, they leave by themselves, and it ends with the last.
         """
         self._usage.applied.update(BUCKET_OPTIONS)
-        stages = self._costs.run_step_in_stages(node, [bucket.share for bucket in self._buckets])
+        shares = [bucket.share for bucket in self._buckets]
+        stages = self._costs.run_step_in_buckets(node, shares, self.fractions)
         if self.on_computed is not None:
             *earlier, last = stages
             for count, stage in enumerate(earlier, 1):
@@ -146,9 +147,8 @@ class Buckets:
         compressed = []
         for fraction, (_, stage) in zip(self.fractions, self.parts(node, vector), strict=True):
             seconds = entry.encode_seconds * fraction
-            compressed.append(
-                self._costs.occupy(node, seconds, 'compress', 'compute') if seconds else stage
-            )
+            work = self._costs.occupy(node, seconds, 'compress', 'compute')
+            compressed.append(after_both(stage, work))
         computed_at = [node.clock.now]
         if compressed[-1].callbacks is not None:
             compressed[-1].callbacks += (lambda _: computed_at.append(node.clock.now),)
@@ -159,7 +159,7 @@ class Buckets:
             yield ready
             for group, sizes in zip(exchange.groups, phases, strict=True):
                 if sizes is not None:
-                    done = enter(group, rank, sizes, entry)
+                    done = enter(group, rank, sizes, entry, by_row=exchange.by_row)
                     yield done
         return done, computed_at[-1]
 

@@ -63,8 +63,7 @@ class ComputeCosts:
             flops = self._gradient_flops[node.number]
         else:
             flops = self._passes * self._forward_flops(samples) / steps
-        seconds = self._cluster.seconds(node.device, flops, steps)
-        self._cluster.work(node.device, seconds, 'gradient', 'compute', node.round, work)
+        self._charge_steps(node, work, flops, steps)
 
     def run_steps_of_layers(
         self, node: NodeState, work: Work, steps: int, samples: int, layers: Collection[str]
@@ -86,8 +85,7 @@ class ComputeCosts:
             return
         passes = passes_to_train(experiment.learning.model.layers, layers)
         flops = min(passes, self._passes) * self._forward_flops(samples) / steps
-        seconds = self._cluster.seconds(node.device, flops, steps)
-        self._cluster.work(node.device, seconds, 'gradient', 'compute', node.round, work)
+        self._charge_steps(node, work, flops, steps)
 
     def run_step_in_stages(self, node: NodeState, fractions: Sequence[float]) -> Iterator[Work]:
         """Split one training step into stages, and yield a `Work` for each stage.
@@ -96,12 +94,20 @@ class ComputeCosts:
         and the first stage includes the forward pass.
         """
         seconds = self._cluster.seconds(node.device, self._gradient_flops[node.number])
-        forward = 1 / self._passes
-        for stage, fraction in enumerate(fractions):
-            duration = ((1 - forward) * fraction + (forward if stage == 0 else 0.0)) * seconds
+        for fraction in self._stage_fractions(fractions):
+            duration = fraction * seconds
             work = Work('contribution')
             self._cluster.work(node.device, duration, 'gradient', 'compute', node.round, work)
             yield work
+
+    def run_step_in_buckets(
+        self, node: NodeState, fractions: Sequence[float], sizes: Sequence[float]
+    ) -> Iterator[Work]:
+        """Like `run_step_in_stages`, given also the fraction of the gradient in each stage."""
+        return self.run_step_in_stages(node, fractions)
+
+    def cancel(self, node: NodeState) -> None:
+        """Discard what runs for *node* on other devices than its own, which is nothing here."""
 
     def slowest_steps(self, steps: int) -> float:
         """Return the time in seconds that the slowest worker takes to run *steps* local steps.
@@ -150,6 +156,19 @@ class ComputeCosts:
         work = Work(name, result)
         self._cluster.work(node.device, seconds, name, activity, node.round, work)
         return work
+
+    def _charge_steps(self, node: NodeState, work: Work, flops: float, steps: int) -> None:
+        """Simulate *steps* steps of *flops* FLOPs each, and then complete *work*."""
+        seconds = self._cluster.seconds(node.device, flops, steps)
+        self._cluster.work(node.device, seconds, 'gradient', 'compute', node.round, work)
+
+    def _stage_fractions(self, fractions: Sequence[float]) -> list[float]:
+        """Convert fractions of the backward pass to those of a whole step."""
+        forward = 1 / self._passes
+        return [
+            (1 - forward) * fraction + (forward if stage == 0 else 0.0)
+            for stage, fraction in enumerate(fractions)
+        ]
 
     def _forward_flops(self, samples: int) -> float:
         experiment = self._experiment

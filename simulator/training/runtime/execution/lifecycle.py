@@ -29,6 +29,8 @@ class Lifecycle:
         The programs of each running node.
     on_start, on_main_return : list of callable
         Called with a node before its programs start, and when its main program returns.
+    on_cancel : list of callable
+        Called with each node whose computations `interrupt` discards.
     on_interrupt : list of callable
         Called to discard everything that is in transit.
     """
@@ -46,6 +48,7 @@ class Lifecycle:
         self.on_start: list[Callable[[NodeState], None]] = []
         self.on_main_return: list[Callable[[NodeState], None]] = []
         self.on_interrupt: list[Callable[[], None]] = []
+        self.on_cancel: list[Callable[[NodeState], None]] = []
 
     def start(self, node: NodeState) -> None:
         """Start a node's programs from the beginning, unless its device has crashed."""
@@ -105,6 +108,8 @@ class Lifecycle:
         for node in nodes:
             self.stop(node)
             self._cluster.fabric.wipe(self._cluster.clock.now, node.device, messages=False)
+            for cancel in self.on_cancel:
+                cancel(node)
 
     def generators_of(self, node: NodeState) -> list[Any]:
         """Return the suspended generators of all programs that run on *node*."""

@@ -85,3 +85,13 @@ def finished_work(name: str, result: Any = None) -> Work:
     work = Work(name, result)
     work.callbacks = None
     return work
+
+
+def after_both(first: Work, second: Work) -> Work:
+    """Return a `Work` that ends when the later of two has ended."""
+    if first.callbacks is None or second.callbacks is None:
+        return first if second.done else second
+    both = Work(second.name)
+    first.callbacks += (lambda _: both.end() if second.done else None,)
+    second.callbacks += (lambda _: both.end() if first.done else None,)
+    return both

@@ -54,6 +54,7 @@ COVERED_ELSEWHERE = (
     'learning.backend',
     'learning.eval_batch_size',  # in learning/test_evaluation_batches.py
     'learning.validation.by',  # in scenarios/test_benchmark_protocol.py
+    'cluster.worker_per_node',  # in training/machines/test_worker_per_node.py
     'checkpoint.',  # in training/test_checkpoints.py
     'parallelism.',  # in training/plans/test_runs.py
 )

@@ -1,0 +1,36 @@
+"""Check that a scenario can make each GPU node one worker."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator
+
+import networkx as nx
+
+from simulator.scenario.schema import Scenario
+from simulator.signatures import Violation
+from simulator.training.machines.grouping import gpus_by_node
+
+
+def check_worker_per_node(scenario: Scenario, graph: nx.Graph[int]) -> Iterator[Violation]:
+    """Yield an error if `cluster.worker_per_node` conflicts with the rest of the scenario."""
+    if not scenario.cluster.worker_per_node:
+        return
+    training = scenario.training
+    if not gpus_by_node(graph):
+        problem = (
+            f'The topology {scenario.cluster.topology.name} has no GPU nodes. Use `gpu_nodes` or '
+            '`multi_site`, or remove this key.'
+        )
+    elif scenario.parallelism is not None:
+        problem = (
+            '`parallelism` already groups GPUs into workers. Remove this key, and choose the size '
+            'of a worker with `parallelism.data`.'
+        )
+    elif not training.properties.learns or training.properties.splits_model:
+        problem = (
+            f'This key applies to data-parallel training, but {training.name} assigns work to '
+            'single GPUs. Remove it.'
+        )
+    else:
+        return
+    yield Violation(('cluster', 'worker_per_node'), problem, at_key=True)

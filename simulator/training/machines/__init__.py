@@ -1,0 +1,1 @@
+"""Workers that consist of several GPUs, and GPU nodes that act as one worker."""
