@@ -71,7 +71,7 @@ class Settings:
         communication overlaps with computation. `auto`, the default of `ddp`, builds PyTorch's
         default buckets (1 MiB, then 25 MiB). It keeps one bucket with local steps, `wait_for`, a
         robust rule, or a compressor other than 16-bit floats and PowerSGD. A synchronous parameter
-        server supports buckets with any rule, but with no compressor other than 16-bit floats.
+        server gets PyTorch's buckets with any rule, and with any compressor that supports buckets.
     bucket_cap_mb : float, optional
         Size in MiB at which a gradient bucket is closed, as in PyTorch's DDP. It also applies to
         the first bucket. By default, `buckets` determines the buckets.

@@ -40,6 +40,8 @@ SAME = [
     ('replicas', 'bsp', PACKING | CRASHES),
     ('ssp_0', 'bsp', CRASHES),
     ('backup_all', 'bsp', set()),
+    ('machine_sums', 'bsp', set()),
+    ('server_buckets', 'bsp', PACKING | {'leave'}),  # its shorter rounds are hit elsewhere
     ('all_reduce', 'bsp', NOISE | CRASHES | {'powersgd'}),  # it factors the sum, not each term
     ('buckets', 'all_reduce', PACKING),
     ('btard', 'all_reduce', CRASHES),

@@ -67,6 +67,12 @@ def slow_down_server(setup):
     setup.slowdowns[WORKERS] = 4
 
 
+def share_gpu_nodes(setup):
+    """Put the workers and the servers on two GPU nodes."""
+    nodes = {'gpus_per_node': WORKERS // 2, 'nic': 1, 'colocate_servers': True}
+    setup.cluster['topology'] = {'gpu_nodes': setup.cluster['topology']['star'] | nodes}
+
+
 def keep_edge_weights(setup):
     """Expect the cloud to weight an edge server by all of its clients, including absent ones."""
     setup.strata = setup.subject.servers - 1
@@ -177,6 +183,8 @@ UNSTREAMED = {'fragments': 1, 'fragment_sync_delay': 0, 'fragment_update_alpha':
 SPECIAL_CASES = {
     'ssp_0': server(sync={'ssp': {'staleness': 0}}),
     'backup_all': server(sync={'backup': {'wait_for': WORKERS}}),
+    'machine_sums': server(adjust=share_gpu_nodes),
+    'server_buckets': server(2, buckets=2, adjust=share_gpu_nodes),
     'complete_dpsgd': gossip('dpsgd', 'complete', overlap=False),
     'complete_choco': gossip('choco', 'complete', consensus_step=1),
     'complete_epidemic': gossip('epidemic', 'complete', receivers=WORKERS - 1),

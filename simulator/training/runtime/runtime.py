@@ -17,7 +17,7 @@ from simulator.training.diagnosis.programs import (
 )
 from simulator.training.diagnosis.stalls import stall_causes, stall_report
 from simulator.training.experiment import Experiment
-from simulator.training.options import Settings
+from simulator.training.options import Settings, is_cast
 from simulator.training.runtime.attacks.forwarding import ForwardingAttacks
 from simulator.training.runtime.attacks.timing import TimingAttacks
 from simulator.training.runtime.attacks.values import ValueAttacks
@@ -207,6 +207,8 @@ class Runtime:
         if settings.barrier is None or not (machines or self.buckets.are_several):
             return Wire(experiment, inboxes)
         fractions = self.buckets.fractions
+        if not is_cast(settings.compression):
+            self.channel.bucket_fractions = fractions
         wire = ServerWire(
             experiment, inboxes, settings, self.roster, self.channel, machines, fractions
         )

@@ -5,10 +5,11 @@ from __future__ import annotations
 from collections.abc import Iterator, Sequence
 from typing import Any
 
+from simulator.compression import compose_stages
 from simulator.diagnostics.errors import ScenarioError
 from simulator.registry import CLOCKS
 from simulator.signatures import Choice
-from simulator.training.options import is_cast
+from simulator.training.algorithm_checks import uses_low_rank
 from simulator.training.run_info import ELEMENT, RunInfo
 from simulator.training.runtime.messaging.pipelines import shared_machines
 from simulator.training.server.policies import ClockRule, Standing, clock_rule
@@ -34,12 +35,26 @@ def validate_buckets(*, compression: Sequence[Choice], **options: Any) -> None:
         return
     if (options['local_steps'], options['local_growth']) != (1, 1.0):
         reason = 'this requires one backward pass per round (`local_steps: 1`, no `local_growth`)'
-    elif not is_cast(compression):
-        names = ', '.join(stage.name for stage in compression)
-        reason = f'a worker compresses all of its gradient at once with {names}'
     else:
-        return
-    raise ValueError(_bucket_conflict(reason, **options))
+        reason = _needs_whole_gradient(compression)
+    if reason:
+        raise ValueError(_bucket_conflict(reason, **options))
+
+
+def _needs_whole_gradient(compression: Sequence[Choice]) -> str:
+    """Return the reason why a server does not support buckets with *compression*, or ''."""
+    if not compression:
+        return ''
+    if name := uses_low_rank({'compression': compression}):
+        return f'a server gets the factors of {name} in one message'
+    compressor = compose_stages(compression, shapes=[(1, 1)])
+    names = ', '.join(stage.name for stage in compression)
+    if compressor.promises.incremental:
+        return f'with {names}, a server keeps one estimate of each whole gradient'
+    sizes = {compressor.size(4096, step) for step in (0, 10**6)}
+    if None in sizes or len(sizes) > 1:
+        return f'a server requires buckets of a fixed size, which {names} does not produce'
+    return ''
 
 
 def uses_buckets(*, buckets: int | str = 1, bucket_cap_mb: float | None = None, **_: Any) -> bool:

@@ -223,6 +223,29 @@ def test_buckets_work_without_gpu_nodes(step, options, expected):
     assert seconds == approx(expected or 3 + 1 / 4 + 1, rel=1e-6 if expected else 0.05)
 
 
+@pytest.mark.parametrize('adversary', [None, {'workers': {'nodes': [1], 'attack': 'sign_flip'}}])
+def test_each_bucket_is_compressed_by_itself_as_in_ddp(tmp_path, adversary):
+    options = {'compression': [{'top_k': {'fraction': 0.25}}, 'error_feedback']}
+    star = {'star': {'workers': 8, 'servers': 1}}
+
+    def train(algorithm, buckets):
+        training = {algorithm: options | {'buckets': buckets}}
+        made = settings(star, adversary=adversary) | {'training': training}
+        run(Scenario.model_validate(made), tmp_path / f'{algorithm}{buckets}')
+        return model(tmp_path / f'{algorithm}{buckets}')
+
+    in_buckets = train('parameter_server', 4)
+    np.testing.assert_allclose(in_buckets, train('all_reduce', 4), atol=1e-6)
+    assert np.abs(in_buckets - train('parameter_server', 1)).max() > 1e-3
+
+
+def test_compressed_buckets_overlap_the_backward_pass(step):
+    star = {'star': {'workers': 8, 'servers': 8}}
+    push = 1 / 4  # one byte per value
+    seconds = step(star, {'buckets': 4, 'compression': ['int8']})
+    assert seconds == approx(3 + push / 4 + 1 / 4, rel=1e-3)
+
+
 def test_auto_builds_the_buckets_of_ddp(step):
     last_bucket = (GB - 2**20) % (25 * 2**20) / GB
     full_bucket = 25 * 2**20 / GB
@@ -232,7 +255,14 @@ def test_auto_builds_the_buckets_of_ddp(step):
 
 @pytest.mark.parametrize('buckets', [{'buckets': 4}, {'buckets': 'auto'}, {'bucket_cap_mb': 5}])
 @pytest.mark.parametrize(
-    'options', [{'sync': 'asp'}, {'local_steps': 2}, {'compression': [{'top_k': {'k': 2}}]}]
+    'options',
+    [
+        {'sync': 'asp'},
+        {'local_steps': 2},
+        {'compression': ['powersgd']},
+        {'compression': [{'threshold': {'value': 0.1}}]},
+        {'compression': ['top_k', 'ef21']},
+    ],
 )
 def test_buckets_are_rejected_if_the_gradient_cannot_leave_in_parts(buckets, options):
     text = yaml.safe_dump(settings(nodes(), options | buckets))

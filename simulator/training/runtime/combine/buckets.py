@@ -67,7 +67,9 @@ class Buckets:
         settings: Settings = DEFAULTS,
     ):
         settings = replace(settings, buckets=count)
-        if settings.barrier is not None:  # a server's buckets affect only timing, as for a raw mean
+        if (
+            settings.barrier is not None
+        ):  # a server has the same buckets with any rule or compressor
             settings = replace(settings, aggregation=MEAN, compression=[])
         self._costs = costs
         self._usage = usage

@@ -11,6 +11,7 @@ from __future__ import annotations
 from collections import defaultdict
 from collections.abc import Callable, Mapping, Sequence
 from functools import partial
+from itertools import pairwise
 from typing import Any, NamedTuple
 
 import numpy as np
@@ -36,7 +37,7 @@ from simulator.training.runtime.compute.costs import ComputeCosts
 from simulator.training.runtime.execution.state import NodeState
 from simulator.training.runtime.execution.work import Work
 from simulator.training.runtime.lazy.graph import Batched, Graph
-from simulator.training.runtime.lazy.vectors import UNBOUND, Vector, wire_size
+from simulator.training.runtime.lazy.vectors import UNBOUND, Vector, joined, wire_size
 from simulator.training.usage import Usage
 
 OPTION = {'worker': 'compression', 'server': 'compression_down'}
@@ -119,6 +120,8 @@ class Channel:
         The same for each host that compresses models; None if there is no guarantee.
     without_feedback : Compressor or None
         The workers' compressor without its error feedback stage, which is used for models.
+    bucket_fractions : sequence of float
+        The fraction of a gradient in each bucket, if workers compress and push them one by one.
     sizes_vary : bool
         Whether packet sizes depend on the values or on the step.
     compressed_updates : bool
@@ -172,6 +175,7 @@ class Channel:
         )
         self.compressed_updates = False
         self.compressed_gradients = False
+        self.bucket_fractions: Sequence[float] = ()
         self.sizes_vary = False
         if self.compressor:
             sizes = {self.compressor.size(experiment.parameters, step) for step in (0, 10**6)}
@@ -274,6 +278,30 @@ class Channel:
         sent.statistics = vector.statistics  # sent unchanged
         node.outgoing['last', place] = vector, (sent, size, model_place)
         return sent, size, model_place
+
+    def outgoing_in_buckets(
+        self, node: NodeState, kind: str, name: str, vector: Vector, target: NodeState | None = None
+    ) -> tuple[Vector, float, None]:
+        """Like `outgoing`, for a gradient whose buckets are compressed one by one."""
+        whole, bounds = vector.whole or (vector, slice(0, None))
+        buckets = [
+            self.outgoing(
+                node, kind, name, whole[bounds.start + start : bounds.start + stop], target
+            )
+            for start, stop in self._bucket_bounds(vector.length)
+        ]
+        sent = joined([decoded for decoded, *_ in buckets])
+        sent.statistics = vector.statistics
+        return sent, sum(size for _, size, _ in buckets), None
+
+    def push_size(self, length: int) -> float:
+        """Return the size in bytes of a gradient of *length* values that is pushed in buckets."""
+        return sum(self.typical_size(stop - start) for start, stop in self._bucket_bounds(length))
+
+    def _bucket_bounds(self, length: int) -> list[tuple[int, int]]:
+        """Return the start and stop of each part of a gradient that is compressed by itself."""
+        ends = np.cumsum([0.0, *reversed(self.bucket_fractions or [1.0])]) * length
+        return list(pairwise(np.unique(np.rint(ends).astype(int)).tolist()))
 
     def residual_scale(self, node: NodeState, vector: Vector) -> float | None:
         """Return the learning rate multiplier with which the residual of *vector* is weighted.

@@ -119,13 +119,13 @@ class Sender:
         total = size or 0.0
         decoded = dict(content)
         places = []
+        in_buckets = self._channel.bucket_fractions and node.host == 'worker'
+        outgoing = self._channel.outgoing_in_buckets if in_buckets else self._channel.outgoing
         for name, value in content.items():
             if not isinstance(value, Vector):
                 total += self._size_of(name, value, size)
                 continue
-            decoded[name], vector_size, place = self._channel.outgoing(
-                node, message.kind, name, value, target
-            )
+            decoded[name], vector_size, place = outgoing(node, message.kind, name, value, target)
             total += vector_size
             if place is not None:
                 places.append((place, vector_size))

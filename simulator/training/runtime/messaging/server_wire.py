@@ -77,7 +77,6 @@ class ServerWire(Wire):
         self._cluster = experiment.cluster
         self._last_round = experiment.scoreboard.stop.rounds
         self._roster = roster
-        self._channel = channel
         self._fractions = fractions
         self._has_timeout = settings.barrier is not None and settings.barrier.has_timeout
         self._servers = [roster.nodes[id_] for id_ in roster.servers]
@@ -86,15 +85,14 @@ class ServerWire(Wire):
         self._workers_of = defaultdict[Any, list[NodeState]](list)  # by machine
         for worker, machine in self._machine_of.items():
             self._workers_of[machine].append(worker)
-        self._replies_early = settings.updates_by_bucket and not any(
-            map(_attacks_timing, roster.nodes.values())
-        )
+        self._replies_early = settings.updates_by_bucket
         self._active: dict[Transfer, None] = {}
         self._new_pulls = defaultdict[tuple[NodeState, Message, Any], Envelopes](dict)
+        self._push_sizes = {node: channel.push_size(len(node.initial)) for node in self._servers}
         self._pull_sizes: dict[NodeState, float] = {}  # by server
         self._early_pulls: dict[tuple[NodeState, Any], Transfer] = {}  # by server and machine
         self._awaiting: dict[tuple[NodeState, NodeState], Transfer] = {}  # by worker and server
-        self._arrived = Counter[tuple[NodeState, int, int]]()  # workers per server, round, bucket
+        self._arrived = defaultdict[NodeState, Counter[int]](Counter)  # workers by server, bucket
 
     def carry(self, node: NodeState, target: NodeState, message: Message, size: float) -> Envelope:
         """Send a message, and return its arrival event.
@@ -104,7 +102,8 @@ class ServerWire(Wire):
         """
         has_vector = any(isinstance(value, Vector) for value in vars(message).values())
         is_for_absent_worker = target.host == 'worker' and target.device in self._cluster.down
-        if not has_vector or is_for_absent_worker or _attacks_timing(node):
+        if not has_vector or is_for_absent_worker or node.attacks('time'):
+            self._stop_awaiting(node, target)
             return super().carry(node, target, message, size)
         self.record(node, target, size)
         inbox = self.inboxes[target.id]
@@ -168,8 +167,7 @@ class ServerWire(Wire):
         """Send the buckets that all workers of *push* have computed."""
         if count := min(push.computed[worker] for worker in push.workers):
             sizes = [envelope.size for envelope in push.envelopes.values()]
-            size = max(sizes) if sizes else self._channel.typical_size(len(push.server.initial))
-            push.pipeline.release(count, size)
+            push.pipeline.release(count, max(sizes, default=self._push_sizes[push.server]))
 
     def _limit_wait(self, push: Transfer) -> None:
         """Let finished workers wait for their neighbors for half of the time until the deadline."""
@@ -197,18 +195,17 @@ class ServerWire(Wire):
             pull.envelopes = envelopes
             self._pull_sizes[server] = envelopes[workers[0]].size
             pull.pipeline.release(len(self._fractions), self._pull_sizes[server])
-            if senders := [worker for worker in workers if not _attacks_timing(worker)]:
+            self._arrived[server].clear()
+            if senders := [node for node in workers if not node.attacks('time', message.round)]:
                 deadline = self.inboxes[server.id].deadline if self._has_timeout else inf
                 self._open(Transfer(server, senders, message.round, True, deadline=deadline))
 
     def _reply_early(self, push: Transfer, count: int) -> None:
         """Send the first *count* buckets of the next model once all workers have pushed them."""
         server = push.server
-        key = server, push.round, count
-        self._arrived[key] += len(push.workers)
-        if self._arrived[key] < len(self._machine_of):
+        self._arrived[server][count] += len(push.workers)
+        if self._arrived[server][count] < len(self._machine_of):
             return
-        del self._arrived[key]
         for machine, workers in self._workers_of.items():
             if (server, machine) not in self._early_pulls:
                 pull = self._open(Transfer(server, workers, push.round + 1, is_push=False))
@@ -238,14 +235,14 @@ class ServerWire(Wire):
         self._active[transfer] = None
         for worker in transfer.workers if transfer.is_push else ():
             if worker not in transfer.envelopes:
-                self._await(worker, transfer)
+                self._stop_awaiting(worker, server)
+                self._awaiting[worker, server] = transfer
         return transfer
 
-    def _await(self, worker: NodeState, push: Transfer) -> None:
-        """Make *push* the only one that waits for the worker's next gradient to its server."""
-        if earlier := self._awaiting.get((worker, push.server)):
-            self._regroup(earlier, [other for other in earlier.workers if other is not worker])
-        self._awaiting[worker, push.server] = push
+    def _stop_awaiting(self, worker: NodeState, server: NodeState) -> None:
+        """Let the push that waits for a worker's gradient, if any, continue without it."""
+        if push := self._awaiting.get((worker, server)):
+            self._regroup(push, [other for other in push.workers if other is not worker])
 
     def _close(self, transfer: Transfer) -> None:
         transfer.pipeline.cancel()
@@ -280,11 +277,6 @@ class ServerWire(Wire):
 
     def _after(self, seconds: float, callback: Callable[[], None]) -> None:
         self._clock.timeout(seconds).callbacks.append(lambda _: callback())
-
-
-def _attacks_timing(node: NodeState) -> bool:
-    """Return whether a node may delay, withhold or rush its messages, or flood the network."""
-    return node.byzantine is not None and bool(node.byzantine.on('time'))
 
 
 def _deliver(envelope: Envelope) -> None:
