@@ -30,6 +30,7 @@ from simulator.scenario.build.model_files import find_model_file
 from simulator.scenario.build.predictions import memory_requirements, predict_metrics
 from simulator.scenario.build.randomness import randomness_notes
 from simulator.scenario.build.setup import build_setup
+from simulator.scenario.checks.warnings.gpu_network import note_network_assumptions
 from simulator.scenario.checks.warnings.hardware import warn_of_nominal_rates
 from simulator.scenario.checks.warnings.ineffective import warn_of_ineffective_settings
 from simulator.scenario.checks.warnings.limitations import (
@@ -140,6 +141,7 @@ def _attempt(
         summary |= transport_summary(scenario, experiment)  # may warn
 
     summary = _record(folder, scenario, experiment, summary, metrics)
+    note_network_assumptions(summary, experiment)
     if overflows:
         summary['overflows'] = dict(overflows)
     # A plug-in's own `warnings` metric wins.

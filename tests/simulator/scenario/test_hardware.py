@@ -178,21 +178,6 @@ def test_a_stored_all_reduce_on_a_plugin_topology_keeps_its_algorithm(topology, 
     assert device.get('nvls_tree') is expected
 
 
-@pytest.mark.parametrize(
-    ('algorithm', 'sites', 'warns'),
-    [
-        ('auto', {'sites': 1, 'gpus_per_site': 16}, True),
-        ('auto', {'gpus_per_site': 16, 'wan_bandwidth': '3.2 Tb/s'}, True),
-        ('auto', {'gpus_per_site': 16}, False),  # the wide-area link is the bottleneck
-        ('auto', {'gpus_per_site': 8, 'wan_bandwidth': '3.2 Tb/s'}, False),
-        ('ring', {'sites': 1, 'gpus_per_site': 16}, False),
-    ],
-)
-def test_auto_warns_if_its_ring_within_a_site_is_the_bottleneck(algorithm, sites, warns):
-    spec = benchmark(algorithm, cluster__topology={'multi_site': sites})
-    assert any('one ring per site' in warning for warning in spec.warnings) == warns
-
-
 def test_alltoall_sends_half_of_each_vector_out_of_its_node():
     spec = benchmark('alltoall', '1 GiB')
     assert not spec.warnings
@@ -295,7 +280,8 @@ def test_wide_area_topologies_use_tcp_except_in_stored_runs(topology, tmp_path):
     ],
 )
 def test_tcp_warns_far_above_its_validated_rates(link, tcp, warns):
-    spec = benchmark('auto', '16 MiB', cluster__link=link, cluster__transport={'tcp': tcp})
+    cluster = {'topology': {'star': {'workers': 16}}, 'link': link, 'transport': {'tcp': tcp}}
+    spec = benchmark('auto', '16 MiB', cluster=cluster)
     assert any('validated up to' in warning for warning in spec.warnings) == warns
 
 

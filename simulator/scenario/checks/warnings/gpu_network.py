@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Iterator
+from typing import Any
 
 import networkx as nx
 import numpy as np
@@ -10,7 +11,7 @@ import numpy as np
 from simulator.cluster.networking.network import Network
 from simulator.diagnostics.messages import Diagnostic
 from simulator.scenario.schema import Cluster
-from simulator.training import RunInfo
+from simulator.training import Experiment, RunInfo
 from topologies.boxes import PCIE_EFFICIENCY, TCP_BANDWIDTH, network_cards
 
 FAST_LINK = 12.5e9  # bytes per second: below 100 Gb/s, a card per GPU is rare
@@ -65,6 +66,16 @@ def network_assumptions(graph: nx.Graph[int], network: Network) -> list[str]:
     if limit < totals.max():
         return [f'{bandwidth}, of which TCP achieves {_gbps(limit)} (`tcp_bandwidth`).']
     return [f'{bandwidth}.']
+
+
+def note_network_assumptions(summary: dict[str, Any], experiment: Experiment) -> None:
+    """Append the `network_assumptions` of a run to the sentences on its expected error."""
+    cluster = experiment.cluster
+    if cluster.fabric.links['bytes'].any() or experiment.deployment is not None:
+        network = experiment.deployment.network if experiment.deployment else cluster.network
+        if sentences := network_assumptions(cluster.graph, network):
+            details = summary.get('parallelism') or summary.get('collective') or summary
+            details['margins'] = [*details.get('margins', ()), *sentences]
 
 
 def _count_nodes(network: Network) -> int:
