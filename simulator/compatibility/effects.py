@@ -108,8 +108,15 @@ def _has_a_card_per_gpu(scenario: Settings) -> bool:
     return lookup(scenario, 'cluster.topology.gpu_nodes.nic') in (None, 'per_gpu')
 
 
+def _is_one_gpu_node(scenario: Settings) -> bool:
+    """Return whether the cluster is a single GPU node, which uses no link of `cluster.link`."""
+    nodes = lookup(scenario, 'cluster.topology.gpu_nodes') or {}
+    return 0 < nodes.get('workers', 0) <= nodes.get('gpus_per_node', 0) and not nodes.get('servers')
+
+
 NO_EFFECT: dict[str, Callable[[Settings], bool]] = {
     'cluster.device.stack': _uses_no_stack,
+    'cluster.link.latency': _is_one_gpu_node,
     'cluster.routing': _has_unique_routes,
     'cluster.retransmit.max_timeout': _loses_no_messages,
     'cluster.sharing_spread': _shares_exactly_anyway,

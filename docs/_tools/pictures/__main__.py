@@ -23,6 +23,7 @@ FIGURES = {
     'topologies': plots.topologies,
     'all-reduce': plots.all_reduces,
     'synchronization': plots.synchronization,
+    'gpu-clusters': plots.gpu_cluster_steps,
     'real-training': plots.real_training,
     'validation': plots.validation,
     'architecture': layers.architecture,

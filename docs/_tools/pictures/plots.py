@@ -17,7 +17,7 @@ from analysis.figures.collectives import step_diagram
 from analysis.figures.style import ACTIVITY_COLOURS, INK, MUTED, PAPER, VARIANT_COLOURS, measure
 from analysis.metrics import ACTIVITIES
 from simulator.registry import TOPOLOGIES
-from tests.validation import collectives, training, wide_area
+from tests.validation import collectives, gpu_clusters, training, wide_area
 
 WIDTH = 10  # inches
 
@@ -189,6 +189,30 @@ def validation(_runs):
         measure(ax, 'x', 'seconds', 'measured', log=True)
         measure(ax, 'y', 'seconds', 'predicted', log=True)
         ax.legend(loc='upper left')
+    return figure
+
+
+def gpu_cluster_steps(_runs):
+    """Plot predicted against published steps of GPU clusters, and the errors per algorithm."""
+    figure, (left, right) = grid(1, 2, 4.6)
+    rows = gpu_clusters.compared(gpu_clusters.read_rows())
+    single = rows['single_gpu_step_s'].astype(float)
+    rows = rows.assign(measured=rows['measured'] / single, predicted=rows['predicted'] / single)
+    is_tcp = rows['transport'] == 'tcp'
+    for label, part in ('RDMA or one machine', rows[~is_tcp]), ('TCP', rows[is_tcp]):
+        _points(left, part['measured'], part['predicted'], label, size=5)
+        _points(right, 100 * part['error'], part['family'], label, size=5)
+    limits, ticks = (0.9, 1.2 * rows['predicted'].max()), [1, 2, 4, 8, 16]
+    left.plot(limits, limits, color=INK, linewidth=0.8, label='exact', zorder=1)
+    left.set(xscale='log', yscale='log', xlabel='measured', ylabel='predicted')
+    left.set_xticks(ticks, [f'{tick}×' for tick in ticks])
+    left.set_yticks(ticks, [f'{tick}×' for tick in ticks])
+    left.minorticks_off()
+    left.set(xlim=limits, ylim=limits, title='Time per step, relative to one GPU')
+    left.legend(loc='upper left')
+    right.axvline(0, color=INK, linewidth=0.8, zorder=1)
+    right.set(xlabel='predicted / measured − 1 (%)', title='Error')
+    right.invert_yaxis()
     return figure
 
 
