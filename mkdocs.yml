@@ -12,6 +12,7 @@ nav:
   - install.md
   - tutorial.md
   - Guides:
+      - guides/scaling.md
       - guides/data-parallel.md
       - guides/parameter-servers.md
       - guides/gossip.md

@@ -63,18 +63,21 @@ def _curve_name(study: Study, group: Group) -> str:
 
 
 def scaling_sentence(study: Study) -> Markup:
-    """Describe each variant's speedup at its largest worker count.
+    """Describe the variants' speedups at their largest worker count, or the range of many.
 
     Returns '' if the worker count does not vary.
     """
-    by_range: dict[tuple[int, int], list[Markup]] = {}
+    by_range: dict[tuple[int, int], list[tuple[float, Markup]]] = {}
     for name, (first, *_, last) in scaling_curves(study).items():
         if np.isfinite(last.speedup):
             result = f'{times(last.speedup)}× ({share(last.efficiency)} scaling efficiency)'
             part = say('{} for {}', result, bold(name)) if name else say('{}', result)
-            by_range.setdefault((first.workers, last.workers), []).append(part)
-    template = 'From {} to {}, the speedup was {}.'
+            by_range.setdefault((first.workers, last.workers), []).append((last.speedup, part))
     if not by_range:
         return Markup('')
     (fewest, most), parts = max(by_range.items(), key=lambda item: len(item[1]))
-    return say(template, fewest, count(str(most), 'workers'), shortlist(parts, 2))
+    if len(parts) > 2:
+        speedups = say('between {} and {}', min(parts)[1], max(parts)[1])
+    else:
+        speedups = shortlist([part for _, part in parts], 2)
+    return say('From {} to {}, the speedup was {}.', fewest, count(str(most), 'workers'), speedups)

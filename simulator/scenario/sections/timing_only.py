@@ -6,7 +6,7 @@ from collections.abc import Callable, Mapping
 from typing import Any
 
 from simulator.diagnostics.notices import warn
-from simulator.registry import KINDS
+from simulator.registry import KINDS, TrainingProperties
 
 PLACEHOLDER: Mapping[str, Any] = {
     'data': {'blobs': {'samples': 20_011, 'dimensions': 31}},
@@ -14,7 +14,8 @@ PLACEHOLDER: Mapping[str, Any] = {
 }
 """Placeholder data and model for timing-only runs. Their results are not reported."""
 
-DEFAULT_ROUNDS = 3
+LOCKSTEP_ROUNDS = 2  # if every round ends with the same model everywhere, all take equally long
+DEFAULT_ROUNDS = 20  # otherwise the first one differs, and must not dominate
 _FIXED_BY_PLAN: Mapping[str, Any] = {'optimizer': {'sgd': {'lr': 0.01}}, 'batch_size': 2}
 
 
@@ -37,7 +38,11 @@ def with_defaults(scenario: Any, standardize: Callable[[Any], Mapping[str, Any]]
     if not isinstance(learning, Mapping) or PLACEHOLDER.keys() & standardize(learning).keys():
         return scenario
     learning = standardize(learning)
-    if not has_plan and (learning.get('simulate_as') is None or _ignores_model_costs(scenario)):
+    training = _training_properties(scenario)
+    has_costs = (
+        learning.get('simulate_as') is not None and training.learns and not training.timeless
+    )
+    if not has_plan and not has_costs:
         return scenario
     for key in learning:
         if key not in effective_keys(has_plan=has_plan):
@@ -48,18 +53,16 @@ def with_defaults(scenario: Any, standardize: Callable[[Any], Mapping[str, Any]]
             )
     if has_plan:
         return {**scenario, 'learning': {**learning, **PLACEHOLDER, **_FIXED_BY_PLAN}}
-    stop = {} if _has_disturbances(scenario) else {'stop': {'rounds': DEFAULT_ROUNDS}}
+    rounds = LOCKSTEP_ROUNDS if training.model_copies == 'same' else DEFAULT_ROUNDS
+    stop = {} if _has_disturbances(scenario) else {'stop': {'rounds': rounds}}
     return {**stop, **scenario, 'learning': {'optimizer': 'adam', **learning, **PLACEHOLDER}}
 
 
-def _ignores_model_costs(scenario: Mapping[str, Any]) -> bool:
-    """Return whether `training` selects a workload that does not time the training of a model."""
+def _training_properties(scenario: Mapping[str, Any]) -> TrainingProperties:
+    """Return the properties of the algorithm in `training`, or the defaults if it is invalid."""
     chosen = scenario.get('training')
     name = str(next(iter(chosen), '') if isinstance(chosen, Mapping) else chosen)
-    if name not in KINDS:
-        return False
-    properties = KINDS.entry(name).properties
-    return properties.timeless or not properties.learns
+    return KINDS.entry(name).properties if name in KINDS else TrainingProperties()
 
 
 def _has_disturbances(scenario: Mapping[str, Any]) -> bool:

@@ -1,5 +1,7 @@
 """Runs with `simulate_as` and no data have the costs of runs that train, and nothing else."""
 
+import re
+
 import pytest
 
 import bosphorus
@@ -7,6 +9,7 @@ from simulator.diagnostics.errors import ScenarioError
 from simulator.recording import Identity, RunFolder
 from simulator.runner import execute
 from simulator.scenario.load import load_text
+from tests.docs.manual import DOCS, blocks
 
 SCENARIO = """
 cluster:
@@ -16,7 +19,7 @@ cluster:
 learning: {simulate_as: vgg16, batch_size: 64}
 training: all_reduce
 """
-TRAINED = ('learning.data=digits', 'learning.model=mlp', 'learning.optimizer=adam', 'stop.rounds=3')
+TRAINED = ('learning.data=digits', 'learning.model=mlp', 'learning.optimizer=adam')
 GRADIENT_BYTES = 4 * 138_357_544
 
 
@@ -29,8 +32,8 @@ def summary_of(folder, *sets):
 def test_a_ring_step_takes_the_measured_step_plus_the_closed_form(tmp_path):
     summary = summary_of(tmp_path)
     ring = 2 * 3 / 4 * GRADIENT_BYTES / 1.25e9
-    assert summary['simulated_seconds'] == pytest.approx(3 * (64 / 200 + ring), rel=1e-3)
-    assert summary['samples'] == 3 * 4 * 64
+    assert summary['simulated_seconds'] == pytest.approx(2 * (64 / 200 + ring), rel=1e-3)
+    assert summary['samples'] == 2 * 4 * 64
     assert not summary.get('warnings')
     assert {key for key, value in summary.items() if value is not None}.isdisjoint(
         {'test_loss', 'test_accuracy', 'train_loss', 'epochs', 'aggregate_angle'}
@@ -54,15 +57,16 @@ def test_a_ring_step_takes_the_measured_step_plus_the_closed_form(tmp_path):
     ],
 )
 def test_costs_equal_those_of_a_run_that_trains(tmp_path, training):
-    timed = summary_of(tmp_path / 'timed', f'training={training}')
-    trained = summary_of(tmp_path / 'trained', f'training={training}', *TRAINED)
+    sets = f'training={training}', 'stop.rounds=3'
+    timed = summary_of(tmp_path / 'timed', *sets)
+    trained = summary_of(tmp_path / 'trained', *sets, *TRAINED)
     assert not timed.get('warnings')
     for key in ('simulated_seconds', 'bytes', 'samples'):
         assert timed[key] == pytest.approx(trained[key], rel=0.01)
 
 
 def test_each_worker_has_its_own_batch_size(tmp_path):
-    assert summary_of(tmp_path, 'learning.batch_size=[1, 2, 3, 9000]')['samples'] == 3 * 9006
+    assert summary_of(tmp_path, 'learning.batch_size=[1, 2, 3, 9000]')['samples'] == 2 * 9006
 
 
 @pytest.mark.parametrize(
@@ -102,13 +106,28 @@ def test_a_setting_without_a_reliable_effect_warns(sets, message):
 @pytest.mark.slow
 def test_a_sweep_is_compared_by_throughput_and_its_stored_scenario_reruns(tmp_path):
     file = tmp_path / 'sweep.yaml'
-    file.write_text(SCENARIO + 'vary: {cluster.topology.star.workers: [1, 4]}')
+    variants = (f'  b{size}: {{learning: {{batch_size: {size}}}}}\n' for size in (128, 64, 256))
+    vary = 'vary: {cluster.topology.star.workers: [1, 4]}'
+    file.write_text(f'{SCENARIO}variants:\n{"".join(variants)}{vary}')
     results = bosphorus.run(file, out=tmp_path, progress=False, jobs=1)
-    efficiency = 0.32 / (0.32 + 1.5 * GRADIENT_BYTES / 1.25e9)
-    page = results.report(tmp_path / 'report.html').read_text('utf-8').replace('\u202f', ' ')
-    assert f'{100 * efficiency:.0f} % scaling efficiency' in page.replace('\xa0', ' ')
+    ring = 1.5 * GRADIENT_BYTES / 1.25e9
+    page = ' '.join(results.report(tmp_path / 'report.html').read_text('utf-8').split())
+    efficiencies = re.findall(r'(?:between|and) [\d.]+× \((\d+) % scaling efficiency', page)
+    assert efficiencies[:2] == [f'{100 * step / (step + ring):.0f}' for step in (0.32, 1.28)]
     run = results.runs[0]
     assert list(run.scenario['learning']) == ['batch_size', 'optimizer', 'simulate_as']
     [again] = load_text(run.text)
     assert again.scenario.timing_only
     assert not again.warnings
+
+
+@pytest.mark.slow
+def test_the_guide_finds_that_a_second_machine_slows_down_vgg16(tmp_path):
+    """Horovod's issue 2581 measured 1,532 images/s on one machine, and 547 on two."""
+    file = tmp_path / 'guide.yaml'
+    file.write_text(blocks(DOCS / 'guides' / 'scaling.md')[0].code)
+    totals = bosphorus.run(file, out=tmp_path, progress=False, jobs=1).totals()
+    totals = totals.sort_values('samples')
+    one, two, _ = totals['samples'] / totals['simulated_seconds']
+    assert one == pytest.approx(1532, rel=0.05)
+    assert 500 < two < 1000

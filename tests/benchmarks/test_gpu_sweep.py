@@ -1,0 +1,42 @@
+"""CPU time of a timing-only sweep of BERT-large from 8 to 1,024 GPUs."""
+
+from bosphorus import run
+from tests.benchmarks.timing import cpu_seconds
+
+GPUS = [8, 16, 32, 64, 128, 256, 512, 1024]
+TIMING_ONLY = {'simulate_as': 'bert_large', 'batch_size': 1}
+PROXY = {**TIMING_ONLY, 'data': 'digits', 'model': 'linear', 'optimizer': 'sgd'}
+
+
+def sweep(folder, learning, counts):
+    scenario = {
+        'stop': {'rounds': 2},
+        'cluster': {
+            'topology': {'gpu_nodes': {'workers': 8}},
+            'link': {'bandwidth': '200 Gb/s'},
+            'device': 'A100',
+        },
+        'learning': learning,
+        'training': 'ddp',
+        'vary': {'cluster.topology.gpu_nodes.workers': counts},
+    }
+    assert not run(scenario, out=folder, progress=False, jobs=1).failed
+
+
+def test_bert_sweep_is_linear_in_the_gpus(benchmark, tmp_path):
+    """The peer is the same sweep with the smallest model that can be trained."""
+    sweep(tmp_path / 'warm-up', PROXY, [16])
+
+    def time_each_run():
+        return {count: cpu_seconds(sweep, tmp_path, TIMING_ONLY, [count]) for count in GPUS}
+
+    seconds = benchmark.pedantic(time_each_run, rounds=1)
+    total, growth = sum(seconds.values()), seconds[1024] / seconds[256]
+    ratio = total / cpu_seconds(sweep, tmp_path / 'peer', PROXY, GPUS)
+    print(
+        f'\nBERT-large on 8 to 1,024 GPUs: {total:.1f} s, {ratio:.2f} times the sweep with a '
+        f'trained proxy (at most 1.25); 1,024 GPUs take {growth:.1f} times as long as 256 '
+        '(at most 5)'
+    )
+    assert ratio <= 1.25
+    assert growth <= 5
