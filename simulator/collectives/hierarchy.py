@@ -3,12 +3,12 @@
 from __future__ import annotations
 
 from collections import defaultdict
-from collections.abc import Iterator
+from collections.abc import Iterator, Sequence
 from dataclasses import replace
 from functools import partial
 from itertools import chain, groupby, zip_longest
 from math import isqrt, lcm
-from typing import Annotated, Any, Literal
+from typing import Annotated, Any, Literal, NamedTuple
 
 import numpy as np
 from annotated_types import Ge
@@ -19,6 +19,7 @@ from simulator.collectives.prediction import Prediction, most_sent
 from simulator.collectives.ranks import Channels, Ranks
 from simulator.collectives.schedule import (
     COLUMNS,
+    Schedule,
     Steps,
     Transfers,
     check_rows,
@@ -87,7 +88,27 @@ def predict_hierarchical(
     return Prediction(seconds, total, most_sent(build(segments=segments, channels=channels), n))
 
 
-@CollectiveProperties(predict=predict_hierarchical)
+class Levels(NamedTuple):
+    """The groups of a hierarchical all-reduce, and how their leaders communicate."""
+
+    groups: list[NDArray[np.int32]]
+    outer: Outer
+    channels: int
+
+
+def levels_of(
+    ranks: Ranks,
+    *,
+    size: int | None = None,
+    outer: Outer = 'ring',
+    channels: int | None = None,
+    **_: Any,
+) -> Levels:
+    """Return the levels of `hierarchical` with the same arguments."""
+    return Levels(members_of_groups(ranks, size), outer, channels or ranks.nics)
+
+
+@CollectiveProperties(predict=predict_hierarchical, levels=levels_of)
 @materialize_steps
 def hierarchical(
     ranks: Ranks,
@@ -102,7 +123,7 @@ def hierarchical(
 
     The leaders broadcast the sum within their groups. This keeps most traffic inside the groups,
     where links are fast. The leader is a group's first rank. Several channels split the vector, and
-    each has its own leader.
+    each has its own leader. In training, `compression` applies only among the leaders.
 
     Parameters
     ----------
@@ -247,3 +268,51 @@ def members_of_groups(ranks: Ranks, size: int | None) -> list[NDArray[np.int32]]
     if size < 1:
         raise ScheduleError(f'hierarchical: `size` must be at least 1, found {size}.')
     return np.split(np.arange(m, dtype=np.int32), range(size, m, size))
+
+
+def with_outer_schedules(
+    schedule: Schedule, levels: Levels, outer: Sequence[Schedule]
+) -> tuple[Schedule, NDArray[np.float64], NDArray[np.float64]]:
+    """Replace the middle phase of a hierarchical *schedule* with the *outer* ones, in sequence.
+
+    Returns
+    -------
+    schedule : Schedule
+        It has no chunks, so its sizes must be given per transfer. Each outer transfer appears once
+        per channel, in consecutive rows.
+    before, after : arrays
+        The fraction of the vector in each transfer before and after the outer ones.
+
+    Examples
+    --------
+    >>> from simulator.collectives.shifts import all_to_all
+    >>> ranks = Ranks(4, groups=(0, 0, 1, 1))
+    >>> outer = [all_to_all(Ranks(2))]
+    >>> spliced, _, _ = with_outer_schedules(hierarchical(ranks), levels_of(ranks), outer)
+    >>> spliced.source.tolist(), spliced.target.tolist()
+    ([1, 3, 0, 2, 0, 2], [0, 2, 2, 0, 1, 3])
+    """
+    group_of = np.empty(schedule.ranks, np.int32)
+    for number, members in enumerate(levels.groups):
+        group_of[members] = number
+    is_inside = group_of[schedule.source] == group_of[schedule.target]
+    before, after = is_inside & schedule.reduce, is_inside & ~schedule.reduce
+    channels = np.arange(levels.channels)
+    leaders = np.array([members[channels % len(members)] for members in levels.groups])
+    columns = np.array([schedule.step, schedule.source, schedule.target, schedule.reduce])
+    phases = [columns[:, before]]
+    for part in outer:
+        steps, reduces = (np.repeat(column, len(channels)) for column in (part.step, part.reduce))
+        ends = leaders[part.source].ravel(), leaders[part.target].ravel()
+        phases.append(np.array([steps, *ends, reduces]))
+    phases.append(columns[:, after])
+    first_step = 0
+    for phase in phases:
+        distinct, phase[0] = np.unique(phase[0], return_inverse=True)
+        phase[0] += first_step
+        first_step += len(distinct)
+    step, source, target, reduces = np.hstack(phases)
+    whole = np.zeros_like(step), np.ones_like(step)
+    fractions = schedule.count / schedule.chunks
+    spliced = Schedule(schedule.ranks, 1, step, source, target, *whole, reduces)
+    return spliced, fractions[before], fractions[after]

@@ -42,6 +42,7 @@ def predict_ring(
 
 @CollectiveProperties(
     predict=predict_ring,
+    all_gather='ring',
     time_formula=Formula(
         '2 (m − 1) (α + N β / m)', lambda m, alpha, N, beta: 2 * (m - 1) * (alpha + N * beta / m)
     ),

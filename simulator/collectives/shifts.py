@@ -167,6 +167,8 @@ def predict_direct(
 
 @CollectiveProperties(
     predict=predict_direct,
+    all_gather='direct',
+    sums_slices=True,
     time_formula=Formula(
         '2 α + 2 (m − 1) N β / m',
         lambda alpha, m, N, beta: 2 * alpha + 2 * (m - 1) * N * beta / m,

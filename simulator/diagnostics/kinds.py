@@ -151,6 +151,10 @@ KINDS_BY_TOPIC: dict[str, dict[str, Kind]] = {
             'A dataset is unavailable, so part of the scenario was not checked.',
             'Provide the dataset, and check again.',
         ),
+        'unsummed_vectors': Kind(
+            'A network card is the bottleneck because every GPU of a node sends its own vector.',
+            'Set `cluster.worker_per_node: true`.',
+        ),
         'approximate_costs': Kind(
             'Simulated time, traffic or memory omits a part of the real cost.',
             'Specify the model or setting that the message names.',

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Callable
 from dataclasses import dataclass
-from typing import TYPE_CHECKING, Literal
+from typing import TYPE_CHECKING, Any, Literal
 
 from simulator.aliases import Alias
 from simulator.registry.formula import Formula
@@ -41,6 +41,14 @@ class CollectiveProperties(Properties):
         instead of message by message.
     ambiguity : str
         A warning for the `collective` workload, if the name suggests another operation.
+    all_gather : str
+        The `algorithm` of the `all_gather` that has the pattern of this all-reduce and takes its
+        options. It runs if vectors cannot be summed in transit.
+    sums_slices : bool
+        Whether each rank receives one slice of every input directly, as `exchange: scatter` needs.
+    levels : callable, optional
+        ``(ranks, **options) -> Levels``, if it sums within groups and then among their leaders.
+        Compression then applies only among the leaders.
     """
 
     predict: Callable[..., Prediction] | None = None
@@ -50,6 +58,9 @@ class CollectiveProperties(Properties):
     balanced: bool = False
     simulated_as_flows: bool = not_inherited(default=False)
     ambiguity: str = not_inherited(default='')
+    all_gather: str = not_inherited(default='')
+    sums_slices: bool = not_inherited(default=False)
+    levels: Callable[..., Any] | None = not_inherited(default=None)  # noqa: RUF009 - a field
 
 
 _ALL_REDUCES = {

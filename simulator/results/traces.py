@@ -318,6 +318,7 @@ OPTIONAL_SUMMARY: Final[dict[str, str]] = {
     'epsilon': "differential privacy loss of the run, at the scenario's delta",
     'rounds_per_second': 'rounds / simulated_seconds; measures availability under attack, 1/s',
     'compression_ratio': "the workers' traffic without compression / their traffic with it",
+    'all_reduce_algorithm': 'the pattern that ran, if the exchange could not follow `algorithm`',
     'compression_down_ratio': 'compression ratio of the vectors that servers send',
     'overflows': 'finite values that overflowed when sent in half precision, by format',
     'tcp_limits': "fraction of the busiest TCP connections' time at each limit, such as window",

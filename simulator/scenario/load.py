@@ -11,6 +11,7 @@ from simulator.diagnostics.errors import Problem, ScenarioError
 from simulator.diagnostics.messages import Diagnostic
 from simulator.results.traces import stored_format
 from simulator.scenario.checks import check
+from simulator.scenario.checks.warnings.all_reduce import unfollowed_default
 from simulator.scenario.document import Mark, Node, parse, read_text
 from simulator.scenario.inputs import RUNS, files_named
 from simulator.scenario.reading.expand import RUN_KEYS, Assigned, Checks, expand, split_key
@@ -113,6 +114,9 @@ def load_text(
     hides_spelling = (stored_format(Path(file)) or 0) >= 3
     if not hides_spelling or any(_OLD_LOSS_KEY.match(item.key) for item in assigned):
         specs = [_with_loss_warning(spec) for spec in specs]
+    # A stored scenario also spells out the default `algorithm`.
+    if stored_format(Path(file)) is None or any('.algorithm' in item.key for item in assigned):
+        specs = [_with_algorithm_warning(spec) for spec in specs]
     return [_with_path_warnings(spec, path_warnings) for spec in specs] if path_warnings else specs
 
 
@@ -128,6 +132,13 @@ def _with_loss_warning(spec: RunSpec) -> RunSpec:
         '`cluster.transport: tcp`.'
     )
     return replace(spec, warnings=(*spec.warnings, Diagnostic(message, 'ambiguous_key')))
+
+
+def _with_algorithm_warning(spec: RunSpec) -> RunSpec:
+    """Warn of an unused `algorithm` that the resolved scenario cannot tell from the default."""
+    training = spec.tree.value.get('training') if spec.tree else None
+    messages = unfollowed_default(spec.scenario, training) if training else ()
+    return replace(spec, warnings=(*spec.warnings, *messages))
 
 
 def _with_path_warnings(spec: RunSpec, warnings: Mapping[Path, str]) -> RunSpec:

@@ -20,6 +20,9 @@ from simulator.compression import (
 )
 from simulator.robust.aggregation.application import is_mean
 from simulator.signatures import Choice
+from simulator.training.machines.grouping import gpus_by_node
+from simulator.training.options import Settings
+from simulator.training.run_info import RunInfo
 
 
 def resolve_exchange(
@@ -80,12 +83,37 @@ def fits_exchange(
     raise ValueError(f'`exchange: {exchange}` {problem}')
 
 
-def gathering(schedule: Schedule, ranks: Ranks) -> tuple[Schedule, bool]:
-    """Derive an all-gather schedule from an all-reduce *schedule*.
+def gathering(schedule: Schedule, ranks: Ranks, algorithm: Choice) -> tuple[Schedule, bool]:
+    """Return the all-gather that runs in place of an all-reduce *algorithm* with *schedule*.
 
-    If every rank sends its vector directly to all other ranks, *schedule* is reused. Otherwise the
-    all-gather is a ring. The second return value is True in the first case.
+    If every rank sends its vector directly to all other ranks, *schedule* is reused. Otherwise it
+    is the all-gather that the algorithm declares, or a ring. The second return value is True in the
+    first case.
     """
     if all_send_their_own(schedule):
         return replace(schedule, reduce=np.zeros(len(schedule), np.bool_)), True
+    if declared := algorithm.properties.all_gather:
+        return all_gather(ranks, algorithm=declared, **algorithm.options), False
     return all_gather(ranks), False
+
+
+def compresses_between_groups(info: RunInfo, settings: Settings) -> bool:
+    """Return whether an all-reduce sums raw vectors within groups, and compresses only the sums.
+
+    Without GPU nodes, packets that can be merged stay compressed on every link.
+    """
+    is_summed = bool(settings.compression) and is_mean(settings.aggregation)
+    if not is_summed or settings.algorithm.properties.levels is None:
+        return False
+    return settings.exchange != 'merge' or bool(info.graph and gpus_by_node(info.graph))
+
+
+def substitute_algorithm(algorithm: Choice, settings: Settings, ranks: Ranks) -> str:
+    """Return the all-reduce whose pattern runs if the exchange cannot follow *algorithm*, or ''."""
+    properties = algorithm.properties
+    if is_mean(settings.aggregation):
+        if not settings.compression or settings.exchange == 'merge' or properties.levels:
+            return ''
+        if settings.exchange == 'scatter':
+            return '' if properties.sums_slices else 'direct'
+    return '' if properties.all_gather or all_send_their_own(algorithm(ranks)) else 'ring'

@@ -82,7 +82,7 @@ def predict_traffic(
     schedule = group.schedule
     chunks_are_vectors = False
     if not aggregation.properties.is_mean:
-        schedule, from_owners = gathering(schedule, group.ranks)
+        schedule, from_owners = gathering(schedule, group.ranks, algorithm)
         chunks_are_vectors = not from_owners
     if not chunks_are_vectors:
         parts = [chunk_sizes(part, schedule.chunks, whole=True) for part in parts]

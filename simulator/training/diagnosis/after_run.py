@@ -14,15 +14,17 @@ from simulator.training.diagnosis.bias import (
     repeated_momentum,
 )
 from simulator.training.diagnosis.participation import Participation, incomplete_rounds
+from simulator.training.diagnosis.unsummed import unsummed_vectors
 from simulator.training.runtime.runtime import Runtime
 
 
 def diagnose(
     runtime: Runtime, declared: TrainingProperties, participation: Participation
 ) -> Iterator[str]:
-    """Yield the warnings about missing updates and about a biased model."""
+    """Yield the warnings about missing updates, avoidable traffic and a biased model."""
     rounds = runtime.summary.counters.rounds
     yield from incomplete_rounds(rounds)
+    yield from unsummed_vectors(runtime)
     if runtime.board.timing_only:
         return
     yield from ignored_sampling_weights(rounds, runtime.settings.aggregation)

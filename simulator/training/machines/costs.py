@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Iterator, Sequence
 from functools import partial
+from typing import Any
 
 from simulator.training.experiment import Experiment
 from simulator.training.runtime.compute.costs import ComputeCosts
@@ -40,11 +41,27 @@ class MachineCosts(ComputeCosts):
 
         def computed(stage: int) -> None:
             machine.all_reduce(sizes[stage] * self._gradient_bytes, works[stage].end)
-            if stage + 1 < len(stages):
+            machine.is_in_backward_pass = stage + 1 < len(stages)
+            if machine.is_in_backward_pass:
                 compute(stage + 1)
 
         compute(0)
         return iter(works)
+
+    def occupy(
+        self, node: NodeState, seconds: float, name: str, activity: str, result: Any = None
+    ) -> Work:
+        """Like `ComputeCosts.occupy`, but without waiting for a backward pass in progress.
+
+        A summed bucket is compressed at once, on another stream. The pass is delayed all the same.
+        """
+        queued = super().occupy(node, seconds, name, activity, result)
+        machine = self._machines.get(node.device)
+        if queued.done or machine is None or not machine.is_in_backward_pass:
+            return queued
+        work = Work(name, result)
+        machine.run_on_side_stream(seconds, work.end)
+        return work
 
     def cancel(self, node: NodeState) -> None:
         """Discard the work of the node's other GPUs."""

@@ -377,6 +377,7 @@ class Runtime:
         self.evaluator.finish()
         results = {
             **self.channel.ratios(),
+            **self.collectives.results(),
             **self.rounds.update_rates(),
             **self.summary.result(),
             'doubts': self.warnings(),

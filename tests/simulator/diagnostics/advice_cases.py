@@ -115,6 +115,15 @@ LONG = {'stop.rounds': 15}
 
 # A setting did not act as written
 
+changed(
+    'unsummed_vectors',
+    {
+        **workers(8, 'gpu_nodes', gpus_per_node=4, nic='per_node'),
+        'learning.simulate_as': {'parameters': '25M'},
+        'training': {'all_reduce': {'compression': ['int8']}},
+    },
+    {'cluster.worker_per_node': True},
+)
 changed('no_effect', server(weighted=True), server())
 changed('ineffective_attack', attack('sign_flip') | NORMALIZED, LINEAR, check)
 changed(

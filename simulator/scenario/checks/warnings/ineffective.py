@@ -10,6 +10,7 @@ from pydantic import BaseModel
 from simulator.cluster.devices.presets import preset_name
 from simulator.compression import compose_stages, is_sparse
 from simulator.diagnostics.notices import warn
+from simulator.scenario.checks.warnings.all_reduce import unfollowed_algorithm
 from simulator.scenario.checks.warnings.hardware import (
     hardware_warnings,
     link_options,
@@ -54,7 +55,10 @@ def warn_of_ineffective_settings(scenario: Scenario, info: RunInfo) -> None:
         warn(f'`{key}` has no effect because {reason}.', kind='no_effect')
     for message in _shadowed_by_topology(scenario, info.graph):
         warn(message, kind='no_effect')
-    for message in hardware_warnings(scenario.cluster, info):
+    for message in (
+        *hardware_warnings(scenario.cluster, info),
+        *unfollowed_algorithm(scenario, info),
+    ):
         warn(message)
 
 

@@ -16,7 +16,6 @@ from typing import TYPE_CHECKING, Any, NamedTuple
 
 import numpy as np
 
-from simulator.collectives import chunk_sizes
 from simulator.compression import Factors
 from simulator.diagnostics.errors import AlgorithmError
 from simulator.diagnostics.notices import warn
@@ -179,15 +178,11 @@ class Buckets:
             count * size / max(total, 1)
             for (count, size), total in zip(exchange.phases, totals, strict=True)
         ]
-        return [
-            [
-                size * chunk_sizes(count, exchange.schedule.chunks, whole=True)
-                if count and size
-                else None
-                for count, size in zip(counts, element_bytes, strict=True)
-            ]
-            for counts in elements
+        by_bucket = [
+            exchange.bucket_sizes(list(zip(counts, element_bytes, strict=True)), fraction)
+            for counts, fraction in zip(elements, self.fractions, strict=True)
         ]
+        return [[sizes if sizes.any() else None for sizes in phases] for phases in by_bucket]
 
 
 def _shares(buckets: Sequence[TensorBucket]) -> list[float]:

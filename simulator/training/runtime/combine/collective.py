@@ -16,13 +16,13 @@ from simulator.collectives.single_tree import broadcast
 from simulator.collectives.timed import Call, Group
 from simulator.diagnostics.errors import AlgorithmError
 from simulator.training.gossip.lagging import warn_if_dropped
+from simulator.training.runtime.combine.between_groups import create_exchange
 from simulator.training.runtime.combine.buckets import Buckets
 from simulator.training.runtime.combine.contributions import record_use
 from simulator.training.runtime.combine.exchanges import (
     Counts,
     Exchange,
     ExchangeContext,
-    exchange_of,
 )
 from simulator.training.runtime.combine.groups import enter
 from simulator.training.runtime.execution.state import NodeState
@@ -45,6 +45,17 @@ class Collectives:
         self._usage = usage
         self._exchanges: dict[tuple[tuple[int, ...], int, int, str], Exchange] = {}
         self._groups: dict[Any, Group] = {}  # for the other collectives
+
+    @property
+    def exchanges(self) -> Iterable[Exchange]:
+        """The all-reduces that the run has used so far."""
+        return self._exchanges.values()
+
+    def results(self) -> dict[str, str]:
+        """Return the summary's `all_reduce_algorithm`, if `algorithm` could not be followed."""
+        largest = max(self.exchanges, key=lambda exchange: len(exchange.members), default=None)
+        substitute = largest.substitute if largest else ''
+        return {'all_reduce_algorithm': substitute} if substitute else {}
 
     def all_reduce(
         self,
@@ -127,7 +138,7 @@ class Collectives:
     def _exchange(self, members: tuple[int, ...], vector: Vector, name: str) -> Exchange:
         key = members, vector.start, len(vector), name
         if key not in self._exchanges:
-            self._exchanges[key] = exchange_of(self._context, members, len(vector))
+            self._exchanges[key] = create_exchange(self._context, members, len(vector), name)
         return self._exchanges[key]
 
     def _rule_cost(self, node: NodeState, count: int, lengths: list[int]) -> Work:

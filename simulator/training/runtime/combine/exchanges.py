@@ -23,7 +23,7 @@ from simulator.compression.feedback import scale_residual
 from simulator.learning import freeze_array
 from simulator.learning.arrays import Floats
 from simulator.learning.sums import sum_in_order
-from simulator.training.exchange_rules import gathering
+from simulator.training.exchange_rules import gathering, substitute_algorithm
 from simulator.training.experiment import Experiment
 from simulator.training.journal.journal import observe
 from simulator.training.journal.marks import Drawing, Skippable, marked, pure
@@ -105,12 +105,25 @@ class Exchange:
         create = self.context.groups.create
         return [create(self.members, self.schedule, 'all_reduce') for _ in self.phases]
 
-    @cached_property
-    def _even_sizes(self) -> list[Any]:
+    @property
+    def substitute(self) -> str:
+        """The algorithm whose pattern runs in place of the scenario's `algorithm`, or ''."""
+        settings = self.context.settings
+        return substitute_algorithm(settings.algorithm, settings, self.ranks)
+
+    def bucket_sizes(self, phases: Sequence[tuple[int, float]], fraction: float) -> list[Any]:
+        """Return the sizes for each of `groups` that carry one bucket, a *fraction* of the vector.
+
+        *phases* holds the bucket's elements and the bytes per element in each phase.
+        """
         return [
             bytes_per_element * chunk_sizes(elements, self.schedule.chunks, whole=True)
-            for elements, bytes_per_element in self.phases
+            for elements, bytes_per_element in phases
         ]
+
+    @cached_property
+    def _even_sizes(self) -> list[Any]:
+        return self.bucket_sizes(self.phases, 1.0)
 
     def prepare(
         self,
@@ -276,7 +289,9 @@ class Gathered(Exchange):
 
     def __init__(self, context: ExchangeContext, members: tuple[int, ...], length: int):
         super().__init__(context, members, length)
-        self.schedule, self.by_row = gathering(self.schedule, self.ranks)
+        self.schedule, self.by_row = gathering(
+            self.schedule, self.ranks, context.settings.algorithm
+        )
         self.sizes_need_inputs = context.channel.sizes_vary
         self._sparse_form = context.aggregation.sparse_form
 

@@ -9,7 +9,8 @@ applies to the model itself instead, so that receivers need no copy.
 from __future__ import annotations
 
 from collections import defaultdict
-from collections.abc import Callable, Mapping, Sequence
+from collections.abc import Callable, Iterator, Mapping, Sequence
+from contextlib import contextmanager
 from functools import partial
 from itertools import pairwise
 from typing import Any, NamedTuple
@@ -342,6 +343,15 @@ class Channel:
     ) -> Vector:
         """Apply the sender's value attacks to a vector, without compressing it."""
         return vector if self._attacks is None else self._attacks.sent(node, names, vector, target)
+
+    @contextmanager
+    def without_attacks(self) -> Iterator[None]:
+        """Only compress within the block, for sums whose terms have already been attacked."""
+        attacks, self._attacks = self._attacks, None
+        try:
+            yield
+        finally:
+            self._attacks = attacks
 
     def typical_size(self, length: int) -> float:
         """Return the size in bytes of a worker's vector of *length* values after compression.

@@ -45,6 +45,14 @@ def test_buckets_overlap_the_sum_with_the_backward_pass(run):
     assert summary['step'] == close_to(COMPUTE + SUM / 10)
 
 
+def test_a_bucket_is_compressed_and_sent_while_the_next_one_is_computed(run):
+    """The first bucket leaves after 0.2 s, and the card is busy from then on."""
+    options = 'buckets: 2, compression: [float16], encode_time: 10 ms'
+    fast = f'{NODES}.intra_node_bandwidth=1000 GB/s'
+    summary = run(OPTION, fast, f'training={{all_reduce: {{{options}}}}}')
+    assert summary['step'] == close_to(0.2 + 0.005 + CARD / 2)
+
+
 @pytest.mark.parametrize(
     'training',
     [

@@ -1,0 +1,78 @@
+"""Warn if an all-reduce cannot follow the `algorithm` that the user chose."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator
+from dataclasses import replace
+
+from simulator.collectives import Ranks
+from simulator.diagnostics.messages import Diagnostic
+from simulator.registry import ALL_REDUCES
+from simulator.scenario.document import Node
+from simulator.scenario.schema import Scenario
+from simulator.scenario.spelling import Implied
+from simulator.signatures import Choice
+from simulator.training import RunInfo
+from simulator.training.exchange_rules import resolve_exchange, substitute_algorithm
+from simulator.training.options import DEFAULTS, Settings, rule_of
+from simulator.training.prediction.collective_plan import Collective
+
+DEFAULT_ALGORITHMS = (DEFAULTS.algorithm, ALL_REDUCES.choice('auto'))
+
+
+def unfollowed_algorithm(scenario: Scenario, info: RunInfo) -> Iterator[str]:
+    """Yield a warning if the run ignores an `algorithm` that is no default."""
+    for key, algorithm, settings in _selections(scenario.training):
+        if algorithm not in DEFAULT_ALGORITHMS and info.workers > 1:
+            ranks = Collective(info, algorithm).ranks
+            if substitute := substitute_algorithm(algorithm, settings, ranks):
+                yield _message(scenario.training, key, algorithm, settings, substitute)
+
+
+def unfollowed_default(scenario: Scenario, written: Node) -> Iterator[str]:
+    """Yield a warning if the run ignores a default `algorithm` that the user has spelled out.
+
+    *written* is the `training` section before defaults are filled in.
+    """
+    for key, algorithm, settings in _selections(scenario.training):
+        is_written = algorithm in DEFAULT_ALGORITHMS and _has_key(written, key)
+        if is_written and (substitute := substitute_algorithm(algorithm, settings, Ranks(4))):
+            yield _message(scenario.training, key, algorithm, settings, substitute)
+
+
+def _selections(training: Choice) -> Iterator[tuple[str, Choice, Settings]]:
+    """Yield each option that selects an all-reduce for training, its value, and the settings."""
+    options = training.options
+    algorithm = options.get('algorithm')
+    if 'exchange' not in options or not isinstance(algorithm, Choice):
+        return
+    rule, compression = rule_of(options.get('aggregation')), options.get('compression') or []
+    shared = {'aggregation': rule, 'compression': compression, 'exchange': options['exchange']}
+    settings = replace(DEFAULTS, **shared | resolve_exchange(**shared))
+    yield 'algorithm', algorithm, settings
+    if algorithm.properties.levels and rule.properties.is_mean:
+        yield 'outer', ALL_REDUCES.choice(algorithm.options['outer']), settings
+
+
+def _has_key(section: Node, key: str) -> bool:
+    children = section.value if isinstance(section.value, dict) else {}
+    written = {name: child for name, child in children.items() if not isinstance(child, Implied)}
+    return key in written or any(_has_key(child, key) for child in written.values())
+
+
+def _message(
+    training: Choice, key: str, algorithm: Choice, settings: Settings, substitute: str
+) -> str:
+    rule = settings.aggregation
+    if not rule.properties.is_mean:
+        cause = f'{rule.name} requires every vector, so they are gathered in a ring'
+    elif settings.exchange == 'gather':
+        cause = '`exchange: gather` cannot sum packets in transit, and gathers them in a ring'
+    else:
+        cause = '`exchange: scatter` sends each slice directly to the member that sums it'
+    return Diagnostic(
+        f'`{key}: {algorithm.name}` has no effect on {training.name} because {cause}. The run uses '
+        f'the pattern of `{substitute}`. Set `{key}: {substitute}`, also in the variants that you '
+        'compare it with.',
+        'no_effect',
+    )

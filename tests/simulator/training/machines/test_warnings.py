@@ -1,0 +1,110 @@
+"""Runs report unsummed vectors on a busy card, and an `algorithm` that they cannot follow."""
+
+import pytest
+
+import bosphorus
+from simulator.scenario.load import load as load_file
+
+pytestmark = pytest.mark.slow
+
+NODES = 'cluster.topology.gpu_nodes'
+OPTIONS = 'training.all_reduce'
+SERVER = f'{NODES}.servers=1'
+INT8 = f'{OPTIONS}.compression=[int8]'
+GATHERED = [f'{OPTIONS}.compression=[float16]', f'{OPTIONS}.exchange=gather']
+MEDIAN = f'{OPTIONS}.aggregation=median'
+
+
+@pytest.mark.parametrize(
+    'sets',
+    [
+        [INT8],
+        GATHERED,
+        [MEDIAN, f'{NODES}.workers=12'],
+        [f'{OPTIONS}.algorithm=direct'],
+        ['training={gossip: {overlay: complete}}'],
+        [SERVER, 'training={parameter_server: {compression: [int8]}}'],
+        [SERVER, 'training={parameter_server: {sync: asp}}', 'stop={epochs: 0.2}'],
+        [SERVER, 'training={fedavg: {local_steps: 2}}'],
+    ],
+)
+def test_a_busy_card_names_the_option_that_relieves_it(run, sets):
+    per_gpu, per_node = run(*sets), run(*sets, 'cluster.worker_per_node=true')
+    [message] = [text for text in per_gpu['warnings'] if 'cluster.worker_per_node' in text]
+    assert 'Every GPU of a node sends its own vector' in message
+    assert 'unsummed_vectors' not in per_node['warning_kinds']
+    rates = [summary['samples'] / summary['simulated_seconds'] for summary in (per_gpu, per_node)]
+    assert rates[1] > 1.5 * rates[0]
+
+
+@pytest.mark.parametrize(
+    'sets',
+    [
+        [],
+        ['training=ddp'],
+        [f'{OPTIONS}.compression=[float16]'],
+        [INT8, f'{OPTIONS}.algorithm=hierarchical'],
+        [INT8, 'cluster.link.bandwidth=10 GB/s'],
+        [INT8, f'{NODES}.gpus_per_node=1'],
+        [INT8, f'{NODES}.workers=4'],
+        [SERVER, 'training=parameter_server'],
+        ['training={gossip: {overlay: ring}}'],
+    ],
+)
+def test_summed_vectors_and_idle_cards_raise_no_warning(run, sets):
+    assert 'unsummed_vectors' not in run(*sets)['warning_kinds']
+
+
+def about_the_algorithm(messages):
+    return [text for text in messages if 'The run uses the pattern' in text]
+
+
+@pytest.mark.parametrize(
+    ('sets', 'algorithm', 'substitute'),
+    [
+        ([INT8], 'ring', 'direct'),
+        ([INT8], 'tree', 'direct'),
+        ([INT8], 'auto', 'direct'),
+        (GATHERED, 'tree', 'ring'),
+        ([MEDIAN], 'hierarchical', 'ring'),
+    ],
+)
+def test_a_written_algorithm_that_cannot_run_is_reported(load, run, sets, algorithm, substitute):
+    written, advised = (f'{OPTIONS}.algorithm={name}' for name in (algorithm, substitute))
+    [message] = about_the_algorithm(load(*sets, written).warnings)
+    assert f'`algorithm: {substitute}`' in message
+    assert not about_the_algorithm(load(*sets, advised).warnings)
+    summary, as_advised = run(*sets, written), run(*sets, advised)
+    assert summary['all_reduce_algorithm'] == substitute
+    assert 'all_reduce_algorithm' not in as_advised
+    assert summary['step'] == as_advised['step']
+
+
+def test_a_written_outer_algorithm_that_cannot_run_is_reported(load):
+    default, written = (
+        load(INT8, f'{OPTIONS}.algorithm={{hierarchical: {options}}}').warnings
+        for options in ('{}', '{outer: ring}')
+    )
+    assert not about_the_algorithm(default)
+    assert '`outer: direct`' in about_the_algorithm(written)[0]
+
+
+def test_a_default_algorithm_raises_no_warning_even_when_stored(load, tmp_path):
+    assert not about_the_algorithm(load('training={ddp: {compression: [int8]}}').warnings)
+    spec = load(INT8)
+    assert not about_the_algorithm(spec.warnings)
+    source = tmp_path / 'spelled_out.yaml'
+    source.write_text(spec.yaml)
+    assert about_the_algorithm(load_file(source)[0].warnings)
+    bosphorus.run(source, out=tmp_path / 'runs', jobs=1)
+    [stored] = (tmp_path / 'runs').rglob('scenario.yaml')
+    assert not about_the_algorithm(load_file(stored)[0].warnings)
+
+
+@pytest.mark.parametrize(('algorithm', 'steps'), [('ring', 7), ('direct', 1), ('all_to_all', 1)])
+def test_gathering_follows_the_algorithm(load, run, algorithm, steps):
+    """Each step crosses two links, and every rank receives seven packets of half a gradient."""
+    star = 'cluster.topology={star: {workers: 8}}', 'cluster.link.latency=0.5 s'
+    sets = *star, *GATHERED, f'{OPTIONS}.algorithm={algorithm}'
+    assert not about_the_algorithm(load(*sets).warnings)
+    assert run(*sets)['step'] == pytest.approx(0.3 + steps + 7 / 2, rel=1e-3)
