@@ -50,6 +50,7 @@ mutants: $(VENV)/.ready-torch
 validate: $(READY)
 	$(BIN)/python -m tests.validation.gpu_clusters
 	$(BIN)/python -m tests.validation.training
+	$(BIN)/python -m tests.validation.single_gpu
 	$(BIN)/python tests/validation/collectives.py
 	$(BIN)/python tests/validation/wide_area.py
 

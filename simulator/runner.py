@@ -26,6 +26,7 @@ from simulator.resume import Resumption
 from simulator.scenario.build.experiment import build_experiment
 from simulator.scenario.build.formulas import formulas
 from simulator.scenario.build.lineage import lineage_notes
+from simulator.scenario.build.margins import margin_summary
 from simulator.scenario.build.model_files import find_model_file
 from simulator.scenario.build.predictions import memory_requirements, predict_metrics
 from simulator.scenario.build.randomness import randomness_notes
@@ -201,6 +202,8 @@ def _record(
         summary = {key: value for key, value in summary.items() if key not in OF_GRADIENTS}
     if experiment.deployment is not None:
         summary = _with_parallelism_metrics(scenario, experiment, summary)
+    elif scenario.learning is not None:
+        summary = margin_summary(scenario, experiment.info) | summary
     if defaults := adversary.computed_defaults():
         note(folder, attack_defaults=defaults)
     # These belong in the manifest. The run may have revised the guarantees recorded at its start.

@@ -1,7 +1,7 @@
 """Validate a scenario and fill in the settings that derive from its other sections.
 
-These are the number of workers, if Byzantine ones are added, the speed of a device preset for a
-float32 model, and the `f` of aggregation rules.
+These are the number of workers, if Byzantine ones are added, the speed of a device preset for the
+model, and the `f` of aggregation rules.
 Resolved scenarios hold the results, so completing them again changes nothing.
 """
 
@@ -53,7 +53,7 @@ def complete_scenario(
     if (
         changes := _on_gpu_nodes(scenario, gpu_defaults or {})
         | _added_workers(scenario)
-        | _float32_speeds(data, scenario)
+        | _preset_speeds(data, scenario)
     ):
         data = _with_values(data, changes)
         scenario = Scenario.model_validate(_with_f(data, places, 1))
@@ -136,8 +136,8 @@ def _added_workers(scenario: Scenario) -> dict[Place, Any]:
     return changes
 
 
-def _float32_speeds(data: Mapping[str, Any], scenario: Scenario) -> dict[Place, Any]:
-    """Return the overrides that give device presets their speed for a float32 model.
+def _preset_speeds(data: Mapping[str, Any], scenario: Scenario) -> dict[Place, Any]:
+    """Return the overrides that give device presets their speed for the scenario's model.
 
     A `speed` in the scenario stays as it is. A parallel plan accounts for the precision itself.
     """
@@ -155,16 +155,22 @@ def _float32_speeds(data: Mapping[str, Any], scenario: Scenario) -> dict[Place, 
     changes: dict[Place, Any] = {}
     for place, written, section in sections:
         keys = written if isinstance(written, Mapping) else {'preset': written}
-        if 'speed' not in keys and (speed := section.float32_speed()):
+        if 'speed' not in keys and (speed := _speed_for_model(scenario, learning, section)):
             changes[place] = {**keys, 'speed': format_quantity(speed, FlopsPerSecond)}
-    return changes if changes and _is_float32(learning) else {}
+    return changes
 
 
-def _is_float32(learning: Learning) -> bool:
+def _speed_for_model(scenario: Scenario, learning: Learning, section: WithPreset) -> float | None:
+    """Return the FLOP/s of a preset or profile, or None if its half-precision speed applies."""
+    if (float32_speed := section.float32_speed()) is None or learning.simulate_as is None:
+        return float32_speed
+    from simulator.scenario.build.speeds import preset_speed
+
     try:
-        return learning.simulate_as is None or learning.simulate_as().precision == 'float32'
+        is_float32 = learning.simulate_as().precision == 'float32'
     except BosphorusError:  # reported by the scenario checks, with its source position
-        return False
+        return None
+    return preset_speed(scenario, section) or (float32_speed if is_float32 else None)
 
 
 def _with_values(data: Mapping[str, Any], values: Mapping[Place, Any]) -> Mapping[str, Any]:

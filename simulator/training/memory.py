@@ -7,11 +7,13 @@ from typing import Any, NamedTuple
 
 import numpy as np
 
+from simulator.cluster.devices.profile import DeviceProfile
 from simulator.diagnostics.notices import warn
 from simulator.learning import Optimizer
 from simulator.learning.profiles import Profile
 from simulator.registry import MIXES
 from simulator.robust.aggregation.application import is_mean
+from simulator.training.plans.single_gpu import decoder_memory
 from simulator.training.run_info import ELEMENT, RunInfo, nodes_with
 from simulator.training.usage import Calls
 from simulator.units import format_bytes
@@ -21,6 +23,11 @@ SPLIT_MODEL_REMEDY = (
     'or use devices with more memory.'
 )
 ADAPTER_REMEDY = 'Split the model with `parallelism`, or use devices with more memory.'
+ASSUMED_FIT = (
+    'The job does not fit, but the run assumes that it does. A smaller `learning.batch_size` keeps '
+    'fewer activations.'
+)
+BESIDES_STATE = ('activations', 'logits', 'reserve')
 LOW_PRECISION_SAVINGS = 'the software keeps only quantized weights or offloads activations'
 
 
@@ -39,6 +46,11 @@ class Holding(NamedTuple):
         """The total bytes per device."""
         return sum(self.bytes.values())
 
+    @property
+    def state(self) -> float:
+        """The bytes per device without activations and without the framework's reserve."""
+        return sum(size for name, size in self.bytes.items() if name not in BESIDES_STATE)
+
     def __str__(self) -> str:
         parts = [f'{name} {format_bytes(size)}' for name, size in self.bytes.items() if size]
         more = '' if 'activations' in self.bytes else ', excluding activations'
@@ -48,7 +60,8 @@ class Holding(NamedTuple):
 def memory_errors(info: RunInfo, holdings: Iterable[Holding]) -> Iterator[str]:
     """Yield an error message for the first device with insufficient memory, if any.
 
-    Warn instead with `parallelism.check_memory: false`, or if the excess is avoidable.
+    Warn instead with `parallelism.check_memory: false`, or if the excess is avoidable. Without a
+    plan, which would state how activations are stored, they count as avoidable.
     """
     assert info.devices is not None  # noqa: S101  # callers have a cluster
     assumptions = []
@@ -62,6 +75,9 @@ def memory_errors(info: RunInfo, holdings: Iterable[Holding]) -> Iterator[str]:
             )
             if holding.total - holding.avoidable <= capacity:
                 assumptions.append(f'{message} The run assumes that {LOW_PRECISION_SAVINGS}.')
+                continue
+            if info.deployment is None and holding.state <= capacity:
+                assumptions.append(f'{message} {ASSUMED_FIT} {holding.remedy}')
                 continue
             if info.deployment is None or info.deployment.checks_memory:
                 yield f'{message} {holding.remedy}'.rstrip()
@@ -111,6 +127,28 @@ def of_part(
     return sizes if activations is None else {**sizes, 'activations': element * activations}
 
 
+def _of_whole_model(info: RunInfo, moments: int) -> dict[str, float]:
+    """Return the memory in bytes of a worker that trains the whole model, by purpose.
+
+    A decoder has the estimate of a parallel plan with one GPU.
+    """
+    profile, batch_size = info.profile, info.batch or 1
+    activations = profile.kept * batch_size if profile.layers else None
+    sizes = of_part(profile, profile.parameters or info.parameters or 0, moments, activations)
+    sizes['frozen weights'] = profile.element * profile.frozen
+    if info.deployment is not None:  # `gpu_holdings` estimates the memory of the plan
+        return sizes
+    gpu = (info.devices and info.devices.profile) or DeviceProfile(reserved_bytes=0.0)
+    if (memory := decoder_memory(profile, gpu, batch_size, moments)) is not None:
+        sizes |= {'activations': memory.activations, 'logits': memory.logits}
+        if profile.frozen:  # a plan does not count the adapters
+            sizes['frozen weights'] = memory.parameters
+        else:
+            sizes['weights'] = memory.parameters
+            sizes |= {'gradients': memory.gradients, 'optimizer': memory.optimizer}
+    return sizes | {'reserve': gpu.reserved_bytes}
+
+
 def of_programs(
     info: RunInfo, calls: Calls, options: Mapping[str, Any], steps: Any, *, sharded: bool
 ) -> Iterator[Holding]:
@@ -137,14 +175,12 @@ def of_programs(
     sums_on_arrival = rule is None or is_mean(rule) or is_linear
     trains_locally = steps != 1 or options.get('local_growth', 1.0) > 1
     has_servers = 'server' in calls
-    activations = profile.kept * (info.batch or 1) if profile.layers else None
     buffers = sum(stage.properties.keeps_residual for stage in options.get('compression', ()))
     buffers += options.get('worker_momentum', 0) > 0
     received = _count_received(info, calls['worker'], options.get('overlay'), sums=sums_on_arrival)
     model_bytes = profile.element * parameters
     worker = {
-        **of_part(profile, parameters, info.moments if has_servers else moments, activations),
-        'frozen weights': profile.element * profile.frozen,
+        **_of_whole_model(info, info.moments if has_servers else moments),
         'error feedback and momentum': ELEMENT * parameters * buffers,
         'model copy for local steps': model_bytes * trains_locally,
         'received vectors': model_bytes * received,

@@ -529,7 +529,7 @@ def _margins(study: Study) -> str:
     variants: dict[str, list[str]] = {}
     for group in study.groups:
         summary = group.first.summary
-        details = summary.get('parallelism') or summary.get('collective') or {}
+        details = summary.get('parallelism') or summary.get('collective') or summary
         for sentence in details.get('margins', ()):
             variants.setdefault(sentence, []).append(group.first.variant)
     everyone = {group.first.variant for group in study.groups}

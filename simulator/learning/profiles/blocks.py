@@ -56,7 +56,8 @@ class Shape:
         width = self.width
         keys = width // self.heads * self.groups
         matrices = ((width, width), (width, keys), (width, keys))
-        return self.attention_of(Attention(1, matrices, width, 2 * keys, width, self.tokens))
+        operator = self.attention_of(Attention(1, matrices, width, 2 * keys, width, self.tokens))
+        return operator._replace(scores=self.heads * self.tokens**2)
 
     def attention_of(self, kind: Attention) -> Operator:
         """Return the cost of a self-attention layer of the given kind.

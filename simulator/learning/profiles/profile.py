@@ -48,6 +48,8 @@ class Operator(NamedTuple):
         Output elements that are stored for the backward pass.
     scratch : int
         Intermediate elements that are stored for the backward pass.
+    scores : int
+        The attention scores of an encoder, which pass through memory unless attention is fused.
     """
 
     kind: Kind
@@ -60,6 +62,7 @@ class Operator(NamedTuple):
     outputs: int = 0
     kept: int = 0
     scratch: int = 0
+    scores: int = 0
 
     @property
     def weights(self) -> int:
@@ -72,7 +75,7 @@ class Operator(NamedTuple):
             return self
         sizes = {
             name: count * getattr(self, name)
-            for name in ('flops', 'inputs', 'outputs', 'kept', 'scratch')
+            for name in ('flops', 'inputs', 'outputs', 'kept', 'scratch', 'scores')
         }
         return self._replace(**sizes)
 

@@ -4,18 +4,73 @@ from __future__ import annotations
 
 from collections.abc import Iterator
 from dataclasses import replace
+from math import isclose
 
 import numpy as np
 
 from simulator.cluster.cluster import Devices
+from simulator.cluster.devices.presets import DEFAULT_STACK, stack_profile
 from simulator.cluster.selectors import nodes_named
 from simulator.learning import Model
 from simulator.learning.arrays import Floats
 from simulator.learning.models.gradient_cost import PASSES_PER_GRADIENT
 from simulator.learning.torch_backend.modules.detection import is_torch_model
 from simulator.scenario.build.cluster import ClusterSetup
-from simulator.scenario.schema import Cluster, Learning
+from simulator.scenario.schema import Cluster, Learning, Scenario
+from simulator.scenario.sections.batches import FULL
 from simulator.scenario.sections.devices import WithPreset
+from simulator.training.plans.single_gpu import step_seconds
+
+FULL_BATCH_SIZE = 1024  # stands for a whole shard, for which fixed costs are negligible
+
+
+def preset_speed(scenario: Scenario, section: WithPreset) -> float | None:
+    """Return the FLOP/s at which the preset of *section* trains the model of `simulate_as`.
+
+    The result is None without a preset or a model with layers, and if a plan or a measured step
+    sets the step time. Of several batch sizes, the largest counts.
+    """
+    learning = scenario.learning
+    if learning is None or learning.simulate_as is None or scenario.parallelism is not None:
+        return None
+    if section.preset is None or section.is_measured:
+        return None
+    model = learning.simulate_as()
+    if not model.layers or not model.flops:
+        return None
+    batch_size = _largest_batch_size(learning)
+    gpu = stack_profile(section.preset, scenario.cluster.device.stack or DEFAULT_STACK)
+    speed = model.gradient_passes * model.flops * batch_size / step_seconds(model, gpu, batch_size)
+    return float(f'{speed:.4g}')
+
+
+def has_preset_speed(scenario: Scenario, section: WithPreset) -> bool:
+    """Return whether the speed of *section* is its `preset_speed`, and not one that was stated."""
+    speed, predicted = getattr(section, 'speed', None), preset_speed(scenario, section)
+    return predicted is not None and isinstance(speed, float) and isclose(speed, predicted)
+
+
+def predicted_presets(scenario: Scenario) -> list[str]:
+    """Return the presets whose speed follows from the model, in `device` and in its overrides."""
+    sections = [scenario.cluster.device, *scenario.cluster.overrides.devices.values()]
+    presets = [section.preset for section in sections if has_preset_speed(scenario, section)]
+    return list(dict.fromkeys(filter(None, presets)))
+
+
+def presets_of_decoder(scenario: Scenario) -> list[str]:
+    """Return the presets that the cost model of plans times in a run without `parallelism`."""
+    learning = scenario.learning
+    is_decoder = learning and learning.simulate_as and learning.simulate_as().architecture
+    return predicted_presets(scenario) if is_decoder else []
+
+
+def _largest_batch_size(learning: Learning) -> int:
+    sizes = learning.batch_size
+    if isinstance(sizes, dict):
+        sizes = list(sizes.values())
+    elif not isinstance(sizes, list):
+        sizes = [sizes]
+    return max(FULL_BATCH_SIZE if size == FULL else size for size in sizes)
 
 
 def measured_sections(cluster: Cluster) -> Iterator[tuple[tuple[str, ...], WithPreset]]:

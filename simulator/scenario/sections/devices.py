@@ -117,7 +117,7 @@ class Device(WithPreset):
     profile: InputFile | None = None
     """File from `bosphorus calibrate` that supplies the speed, the memory and fitted constants."""
     stack: Stack | None = None
-    """Software stack whose constants the preset uses under `parallelism`. Default: megatron."""
+    """Software stack whose constants the preset uses for plans and decoders. Default: megatron."""
     nvls_tree: bool | None = None
     """Set to false if all-reduces across nodes do not use NVLink SHARP, as H100 and later can."""
     speed: SpeedOrLaw = 1e12
@@ -170,8 +170,11 @@ class Device(WithPreset):
         speed = self.float32_speed()
         return speed is not None and isinstance(self.speed, float) and isclose(self.speed, speed)
 
-    def notes(self, *, has_plan: bool = False) -> Iterator[str]:
-        """Yield a one-line summary of the device preset or profile for `bosphorus check`."""
+    def notes(self, *, has_plan: bool = False, states_speed: bool = False) -> Iterator[str]:
+        """Yield a one-line summary of the device preset or profile for `bosphorus check`.
+
+        *states_speed* indicates that the scenario file sets `speed`.
+        """
         if profile := self.device_profile():
             name, source = profile.name, profile.calibration
             if self.preset and has_plan:
@@ -179,6 +182,10 @@ class Device(WithPreset):
                 source = f'stack {profile.stack}{assumed}, {source}'
             elif self.is_measured:
                 source = 'with the measured speed for training steps'
+            elif self.preset and states_speed:
+                source = 'with the stated speed'
+            elif self.preset and not self.is_supplied('speed'):
+                source = 'predicted for this model and batch size; a measured step is better'
             elif self.preset:
                 precision = 'float32' if self._has_float32_speed() else 'half-precision'
                 source = (

@@ -68,7 +68,8 @@ def cluster_reading(
     speed = _range(world.devices.speed, [s.of_speeds() for s in sources])
     notes = [graph.graph['merged']] if 'merged' in graph.graph else []
     notes += _ignored_trace_devices(cluster, world.workers)
-    notes += cluster.device.notes(has_plan=world.deployment is not None)
+    states_speed = ('cluster', 'device', 'speed') in (written or {})
+    notes += cluster.device.notes(has_plan=world.deployment is not None, states_speed=states_speed)
     if world.deployment is not None and world.deployment.timing_only:
         notes.append('memory and the optimizer step of a timing-only run are those of Adam')
     notes += _links_between_sites(network)

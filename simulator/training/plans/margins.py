@@ -97,30 +97,36 @@ def margin_notes(
 ) -> list[str]:
     """Return sentences on the expected error, and on memory if the *needed* bytes may not fit."""
     profile = deployment.profile
-    notes = [
-        f'Expected error for {profile.name} with {profile.stack}: {profile.calibration}.',
-        OTHER_SOFTWARE,
-    ]
+    notes = calibration_notes(profile)
     if settings := outside_fit(deployment, plan):
         notes.append(
             'The error may be larger, because these settings lie outside the runs that the preset '
             f'was fitted on: {"; ".join(settings)}.'
         )
     verdict = plan_verdict(deployment.model, plan, profile, needed, capacity)
-    used = f'{100 * needed / capacity:.0f} %'
-    if verdict == 'marginal' and needed > capacity:
-        notes.append(
-            f'Memory is marginal: the estimate is {used} of the capacity. The plan fits only if '
-            f'{LOW_PRECISION_SAVINGS}.'
-        )
-    elif verdict == 'marginal':
-        notes.append(
-            f'Memory is marginal: the estimate is {used} of the capacity, and real runs above '
-            f'{100 * MARGINAL_FRACTION:.0f} % often run out of memory.'
-        )
-    elif verdict == 'does not fit':
-        notes.append(f'The plan does not fit in memory: the estimate is {used} of the capacity.')
-    return notes
+    return notes + memory_notes(verdict, needed, capacity, 'plan')
+
+
+def calibration_notes(profile: DeviceProfile) -> list[str]:
+    """Return sentences on the expected error of the cost model of plans on a GPU."""
+    return [
+        f'Expected error for {profile.name} with {profile.stack}: {profile.calibration}.',
+        OTHER_SOFTWARE,
+    ]
+
+
+def memory_notes(verdict: MemoryVerdict, needed: float, capacity: float, subject: str) -> list[str]:
+    """Return a sentence on the memory of *subject*, such as 'plan', unless it fits."""
+    estimate = f'the estimate is {100 * needed / capacity:.0f} % of the capacity'
+    if verdict == 'fits':
+        return []
+    if verdict == 'does not fit':
+        return [f'The {subject} does not fit in memory: {estimate}.']
+    if needed > capacity:
+        condition = f'The {subject} fits only if {LOW_PRECISION_SAVINGS}'
+        return [f'Memory is marginal: {estimate}. {condition}.']
+    risk = f'real runs above {100 * MARGINAL_FRACTION:.0f} % often run out of memory'
+    return [f'Memory is marginal: {estimate}, and {risk}.']
 
 
 def outside_fit(deployment: Deployment, plan: ParallelPlan) -> list[str]:

@@ -60,8 +60,12 @@ def test_a_preset_supplies_speed_and_memory():
 @pytest.mark.parametrize(
     ('device', 'settings', 'tflops'),
     [
-        ('A100', ['learning.simulate_as=gpt2'], [80, 80, 80]),
-        ('A100', ['learning.simulate_as={gpt2: {precision: bfloat16}}'], [160, 160, 160]),
+        ('A100', ['learning.simulate_as={parameters: 1M, flops: 1 Gflop}'], [80, 80, 80]),
+        (
+            'A100',
+            ['learning.simulate_as={parameters: 1M, flops: 1 Gflop, precision: bfloat16}'],
+            [160, 160, 160],
+        ),
         ('V100', [], [64 * 15.7 / 125] * 3),  # its data sheet's FP32 and tensor peaks
         ('{preset: A100, speed: 160 TFLOPS}', [], [160, 160, 160]),
         ('{speed: 1 TFLOPS}', ['cluster.overrides.devices={1: H100}'], [1, 200, 1]),

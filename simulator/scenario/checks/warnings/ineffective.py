@@ -10,6 +10,7 @@ from pydantic import BaseModel
 from simulator.cluster.devices.presets import preset_name
 from simulator.compression import compose_stages, is_sparse
 from simulator.diagnostics.notices import warn
+from simulator.scenario.build.speeds import has_preset_speed
 from simulator.scenario.checks.warnings.all_reduce import unfollowed_algorithm
 from simulator.scenario.checks.warnings.hardware import (
     hardware_warnings,
@@ -106,7 +107,9 @@ def _transport(scenario: Scenario) -> Iterator[Finding]:
 
 def _device_keys(scenario: Scenario, key: str) -> Iterator[str]:
     """Yield the dotted path of each scenario entry that sets the device property *key*."""
-    if _is_set(scenario.cluster.device, key) and not scenario.cluster.device.is_supplied(key):
+    device = scenario.cluster.device
+    is_predicted = key == 'speed' and has_preset_speed(scenario, device)
+    if _is_set(device, key) and not device.is_supplied(key) and not is_predicted:
         yield f'cluster.device.{key}'
     for name, override in scenario.cluster.overrides.devices.items():
         if getattr(override, key, None) is not None:
@@ -227,8 +230,10 @@ def _between_workers(scenario: Scenario) -> Iterator[Finding]:
 
 def _parallelism(scenario: Scenario, info: RunInfo) -> Iterator[Finding]:
     if info.deployment is None:
-        if scenario.cluster.device.stack not in (None, 'mixed'):
-            yield 'cluster.device.stack', 'it applies only with a `parallelism` section'
+        learning = scenario.learning
+        is_decoder = learning and learning.simulate_as and learning.simulate_as().architecture
+        if scenario.cluster.device.stack not in (None, 'mixed') and not is_decoder:
+            yield 'cluster.device.stack', 'it applies only to a decoder in `learning.simulate_as`'
         return
     plan, experts = info.deployment.plan, info.deployment.model.experts
     if info.workers == 1 and not info.servers:

@@ -16,6 +16,7 @@ from simulator.learning.torch_backend.modules.detection import is_torch_model
 from simulator.registry import RULES
 from simulator.scenario.build.predictions import memory_requirements
 from simulator.scenario.build.setup import LearningSetup, RunSetup
+from simulator.scenario.build.speeds import presets_of_decoder
 from simulator.scenario.schema import Learning, Scenario
 from simulator.signatures import Choice
 from simulator.training import RunInfo
@@ -45,9 +46,10 @@ TOLERANCE = 1.5  # ratio of the mean latency to that of the best assignment
 
 def preset_assumptions(scenario: Scenario, info: RunInfo) -> Iterator[str]:
     """Yield a warning if the run's compute times rest on an assumption that the user can remove."""
-    if info.devices is None or scenario.parallelism is None:
-        return
     device = scenario.cluster.device
+    uses_stack = scenario.parallelism is not None or device.preset in presets_of_decoder(scenario)
+    if info.devices is None or not uses_stack:
+        return
     if device.preset and device.stack is None and depends_on_stack(device.preset):
         yield Diagnostic(
             f'The software stack {DEFAULT_STACK} is assumed, and others can be much slower. Name '

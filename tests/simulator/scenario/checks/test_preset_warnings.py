@@ -58,8 +58,9 @@ def test_the_note_admits_how_much_longer_metas_run_took():
     assert low - 5 < 100 * excess < high  # the closed form is within a few percent of a simulation
 
 
-def test_the_measured_error_is_claimed_only_for_plans():
-    device = spec_of(WITHOUT_PLAN, {'cluster.device': 'H100'}).scenario.cluster.device
+def test_no_measured_error_is_claimed_for_a_model_without_layers():
+    settings = {'cluster.device': 'H100', 'learning.simulate_as': None}
+    device = spec_of(WITHOUT_PLAN, settings).scenario.cluster.device
     (note,) = device.notes()
     assert 'uncalibrated' in note
     assert '%' not in note

@@ -5,6 +5,7 @@ import re
 import numpy as np
 import pytest
 
+from simulator.diagnostics.notices import collect_warnings
 from tests.simulator.training.conftest import messages, model, run, short_run, table
 
 SCHEDULES = 'fill_drain', 'one_forward_one_backward'
@@ -127,17 +128,14 @@ def test_memory_is_checked_beforehand(tmp_path):
     tight = {'device': {'memory': '3 kB'}}
     summary = run(scenario(workers=3, cluster=tight, **split), tmp_path)
     assert summary['predicted']['peak_memory'] <= 3000
-    assert messages(scenario(workers=3, cluster=tight, schedule='fill_drain', **split)) == [
-        (
-            'Not enough memory: stage 0 requires 4.72 kB at peak (weights 440 B, gradients 440 B, '
-            'activations 3.84 kB), but device 0 has 3 kB. Use more stages, smaller micro-batches '
-            'with `schedule: 1f1b`, or devices with more memory.'
-        )
-    ]
-    order = {'overrides': {'devices': {'1': {'memory': '1 kB'}}}}
+    with collect_warnings() as warnings:  # only the activations do not fit
+        assert not messages(scenario(workers=3, cluster=tight, schedule='fill_drain', **split))
+    assert 'stage 0 requires 4.72 kB at peak' in warnings[0]
+    assert 'smaller micro-batches with `schedule: 1f1b`' in warnings[0]
+    order = {'overrides': {'devices': {'1': {'memory': '500 B'}}}}
     [message] = messages(scenario(workers=3, cluster=order, devices=[2, 1, 0], **split))
     assert 'stage 1 requires 1.52 kB at peak' in message
-    assert 'device 1 has 1 kB' in message
+    assert 'device 1 has 500 B' in message
 
 
 @pytest.mark.parametrize('key', ['clip_norm', 'clip_value'])

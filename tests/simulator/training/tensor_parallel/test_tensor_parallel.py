@@ -215,10 +215,13 @@ def test_memory_is_divided_and_enforced(tmp_path):
     assert made[2]['predicted']['peak_memory'] == pair
     limit = {'device': {'memory': f'{pair} B'}}
     run(scenario(workers=2, hidden=[16], cluster=limit), tmp_path / 'fits')
-    (message,) = messages(scenario(workers=1, hidden=[16], cluster=limit))
+    with collect_warnings() as warnings:  # only the activations do not fit
+        assert not messages(scenario(workers=1, hidden=[16], cluster=limit))
+    assert 'The job does not fit' in warnings[0]
+    (message,) = messages(scenario(workers=1, hidden=[16], cluster={'device': {'memory': '2 kB'}}))
     assert message == (
         'Not enough memory: tensor-parallel rank 0 requires 8.384 kB at peak (weights 1.12 kB, '
-        'gradients 1.12 kB, activations 6.144 kB), but device 0 has 5.248 kB. Use a larger '
+        'gradients 1.12 kB, activations 6.144 kB), but device 0 has 2 kB. Use a larger '
         '`degree`, smaller mini-batches, or devices with more memory.'
     )
 

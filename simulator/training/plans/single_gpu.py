@@ -1,0 +1,86 @@
+"""The step time and the memory of a whole model on one GPU.
+
+A decoder is a parallel plan of one GPU. Other models use a formula whose four constants were fitted
+to tests/validation/single_gpu.csv.
+"""
+
+from __future__ import annotations
+
+from dataclasses import replace
+
+from simulator.cluster.devices.profile import DeviceProfile
+from simulator.learning.profiles import Profile
+from simulator.learning.profiles.architecture import Architecture
+from simulator.training.plans.costs import pass_cost, update_cost
+from simulator.training.plans.gpu_memory import GpuMemory, peak_memory
+from simulator.training.plans.plan import ParallelPlan
+
+EFFICIENCY = 0.82
+"""Fraction of the peak FLOP/s that matrix products and convolutions reach."""
+
+FLOAT32_CONVOLUTION_EFFICIENCY = 1.5
+"""The same for convolutions without tensor cores, whose algorithms save FLOPs (Winograd, FFT)."""
+
+ACTIVATION_PASSES = 17.0
+"""Number of times that a step reads or writes each stored activation."""
+
+OPERATOR_SECONDS = 5.3e-4
+"""Minimum time per operator and step, set by kernel launches."""
+
+TF32_SPEED = 0.5  # relative to half precision; a slower GPU computes float32 without tensor cores
+
+
+def step_seconds(model: Profile, gpu: DeviceProfile, batch_size: int) -> float:
+    """Return the time of one training step of a *model* with layers.
+
+    Examples
+    --------
+    >>> from simulator.cluster.devices.presets import GPUS
+    >>> from simulator.learning.profiles.images import resnet50
+    >>> round(128 / step_seconds(resnet50(), GPUS['v100'], 128), -1)
+    370.0
+    """
+    if model.architecture is not None:
+        return _decoder_seconds(model.architecture, _plan_of(model, batch_size), gpu)
+    peak = gpu.peak_flops
+    convolution_efficiency = EFFICIENCY
+    if model.precision == 'float32':
+        peak *= gpu.float32_speed
+        if gpu.float32_speed < TF32_SPEED:
+            convolution_efficiency = FLOAT32_CONVOLUTION_EFFICIENCY
+    operators = list(model.operators)
+    forward_seconds = sum(
+        op.flops / peak / (convolution_efficiency if op.kind == 'indivisible' else EFFICIENCY)
+        for op in operators
+    )
+    # Attention that is not fused also stores its scores, before and after the softmax.
+    activations = sum(op.kept + op.scratch + 2 * op.scores for op in operators)
+    memory_seconds = ACTIVATION_PASSES * model.element * activations / gpu.memory_bandwidth
+    busy_seconds = batch_size * (model.gradient_passes * forward_seconds + memory_seconds)
+    return max(busy_seconds, OPERATOR_SECONDS * len(operators))
+
+
+def decoder_memory(
+    model: Profile, gpu: DeviceProfile, batch_size: int, moments: int
+) -> GpuMemory | None:
+    """Return the peak memory of a decoder, or None for another *model*.
+
+    *moments* is the number of optimizer state values per parameter.
+    """
+    if model.architecture is None:
+        return None
+    architecture = replace(model.architecture, moments=moments)
+    return peak_memory(architecture, _plan_of(model, batch_size), gpu)
+
+
+def _plan_of(model: Profile, batch_size: int) -> ParallelPlan:
+    return ParallelPlan(
+        global_batch_size=batch_size, micro_batch_size=batch_size, lora=bool(model.frozen)
+    )
+
+
+def _decoder_seconds(model: Architecture, plan: ParallelPlan, gpu: DeviceProfile) -> float:
+    forward, backward = (
+        pass_cost(model, plan, gpu, 0, is_backward, lambda _: 0.0) for is_backward in (False, True)
+    )
+    return forward.seconds + backward.seconds + update_cost(model, plan, gpu, 0).seconds
