@@ -135,40 +135,50 @@ def compressor_of(row):
 
 def training_of(row):
     """Return the `training` section of a row."""
-    overlaps, options, name = row.overlaps_backward == 'yes', {}, None
-    if row.compressor != 'none':
-        name, settings = compressor_of(row)
-        options['compression'] = [{name: settings}]
+    compressor, settings = (None, {}) if row.compressor == 'none' else compressor_of(row)
+    options = {'compression': [{compressor: settings}]} if compressor else {}
     if row.exchange == 'gossip':
-        protocol = {'push_sum': {'staleness': int(overlaps)}}
-        overlay = {'exponential': {'one_peer': True}}
-        return {'gossip': {'protocol': protocol, 'overlay': overlay, 'redraw_every': 1, **options}}
-    if not overlaps:
-        options['buckets'] = 1
-    elif name:
-        options['bucket_cap_mb'] = BUCKET_MB
-    else:
-        options['buckets'] = 'auto'
-    if row.exchange == 'servers':
-        if name:
-            options['compression_down'] = options['compression']
-        elif row.one_sender_per_machine == 'no':  # compressed vectors are not summed in transit
-            options['compression'] = ['identity']
-        return {'parameter_server': options}
-    return {'ddp': options | exchange_of(row, name)}
+        return {'gossip': options | gossip_of(row, compressor)}
+    options |= buckets_of(row, compressor)
+    if row.exchange != 'servers':
+        return {'ddp': options | exchange_of(row, compressor)}
+    if compressor:
+        options['compression_down'] = options['compression']
+    elif row.one_sender_per_machine == 'no':  # compressed vectors are not summed in transit
+        options['compression'] = ['identity']
+    if compressor == 'powersgd':  # it needs whole layers
+        options['shards'] = 1
+    return {'parameter_server': options}
+
+
+def gossip_of(row, compressor):
+    """Return the protocol and the overlay of gossip. Compression needs fixed neighbors."""
+    overlaps = row.overlaps_backward == 'yes'
+    if compressor:
+        return {'protocol': {'dpsgd': {'overlap': overlaps}}, 'overlay': 'ring'}
+    return {
+        'protocol': {'push_sum': {'staleness': int(overlaps)}},
+        'overlay': {'exponential': {'one_peer': True}},
+        'redraw_every': 1,
+    }
+
+
+def buckets_of(row, compressor):
+    """Return the options that overlap the exchange with the backward pass, if the row does."""
+    needs_whole_gradient = compressor == 'powersgd' and row.exchange in ('servers', 'gather')
+    if row.overlaps_backward != 'yes' or needs_whole_gradient:
+        return {'buckets': 1}
+    return {'bucket_cap_mb': BUCKET_MB} if compressor else {'buckets': 'auto'}
 
 
 def exchange_of(row, compressor):
     """Return the options that select how an all-reduce exchanges its vectors."""
-    if compressor is None:
-        algorithms = {'gather': 'all_to_all', 'scatter': 'direct'}
-        return {'algorithm': algorithms[row.exchange]} if row.exchange in algorithms else {}
     if row.exchange == 'gather':
-        return {'exchange': 'gather'}
-    merges = compressor == 'powersgd' or (
-        row.exchange == 'ring' and compressor in SUMMED_IN_TRANSIT
-    )
-    return {'exchange': 'merge' if merges else 'scatter'}
+        return {'exchange': 'gather'} | ({} if compressor else {'compression': ['identity']})
+    if compressor is None:
+        return {'algorithm': 'direct'} if row.exchange == 'scatter' else {}
+    is_summed = row.exchange == 'ring' and compressor in SUMMED_IN_TRANSIT
+    return {'exchange': 'merge' if is_summed or compressor == 'powersgd' else 'scatter'}
 
 
 def scenario_of(row):

@@ -1,0 +1,70 @@
+"""Published step times of GPU clusters are predicted, and their algorithms ranked correctly."""
+
+import math
+
+import pandas as pd
+import pytest
+from click.testing import CliRunner
+
+from tests.validation import gpu_clusters
+
+ROWS = gpu_clusters.read_rows()
+
+
+def test_table_has_103_usable_rows_with_45_pairs():
+    measured = ROWS['measured_step_s'].astype(float)
+    exact = ROWS.assign(measured=measured, predicted=measured)
+    assert len(exact) == 103
+    assert gpu_clusters.ranked_pairs(exact) == (45, 45)
+    assert gpu_clusters.ranked_pairs(exact.assign(predicted=1.0)) == (0, 45)
+    assert gpu_clusters.ranked_pairs(exact.assign(predicted=1 / measured)) == (0, 45)
+
+
+def test_quantiles_are_those_of_the_absolute_errors():
+    errors = pd.DataFrame({'error': [-0.1, 0.2, -0.3, 0.4, 0.5, 0.6, 0.7, 0.8, -0.9, math.inf]})
+    assert gpu_clusters.quantiles(errors) == pytest.approx((55, 90))
+
+
+@pytest.mark.slow
+def test_command_scores_the_selected_rows_of_another_table(tmp_path):
+    """Rows 0 and 2 are ResNet-50 on 10 Gb/s, without and with overlap."""
+    path = tmp_path / 'table.csv'
+    ROWS.assign(model='unknown', gpu='unknown').to_csv(path, index=False)
+    result = CliRunner().invoke(gpu_clusters.main, [str(path), '--where', 'id in (0, 2)'])
+    words = result.output.splitlines()[-1].split()
+    assert words[0] == 'median'
+    assert float(words[1]) < 15
+    assert words[-4:] == ['1', 'of', '1', 'pairs']
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize('exchange', ['ring', 'gather', 'scatter', 'servers', 'gossip'])
+@pytest.mark.parametrize(
+    ('compressor', 'setting', 'share'),
+    [('onebit', '', 1 / 32), ('top_k', 0.01, 0.02), ('powersgd', 1, 0.002)],
+)
+def test_compression_speeds_up_every_exchange_on_a_slow_network(
+    exchange, compressor, setting, share
+):
+    dense = ROWS[ROWS['id'] == 2].assign(
+        model='unknown',
+        gpus=8,
+        gpus_per_machine=2,
+        network_gbit_per_s_per_machine=1,
+        exchange=exchange,
+    )
+    small = dense.assign(
+        compressor=compressor, compressor_setting=setting, share_of_bytes_sent=share
+    )
+    slow, fast = (gpu_clusters.predict(next(rows.itertuples())) for rows in (dense, small))
+    assert fast < slow / 2
+
+
+@pytest.mark.slow
+def test_errors_and_ranking_meet_their_targets():
+    rows = gpu_clusters.compared(ROWS)
+    median, tail = gpu_clusters.quantiles(rows)
+    assert median <= 9
+    assert tail <= 40
+    assert gpu_clusters.ranked_pairs(rows)[0] >= 38
+    assert gpu_clusters.quantiles(rows[rows['exchange'] == 'servers'])[0] <= 15
