@@ -578,7 +578,7 @@ class Scenario(Section):
         """
         if self.learning is None or (self.parallelism is None and not self.learning.simulate_as):
             return False
-        placeholder = Learning.model_validate({**PLACEHOLDER, 'optimizer': 'sgd'})
+        placeholder = Learning.model_validate(dict(PLACEHOLDER))
         return (self.learning.data, self.learning.model) == (placeholder.data, placeholder.model)
 
     def resolved(self) -> dict[str, Any]:

@@ -278,7 +278,9 @@ def build_devices(cluster: Cluster, graph: nx.Graph[int], seeds: Seeds) -> Devic
                 values[quantity][chosen] = sample_values(value, rng, len(chosen))
     kinds = _device_types(cluster, hosts, seeds)
     return Devices(
-        **values,
+        values['speed'],
+        values['reduce'],
+        values['memory'],
         kinds=kinds,
         profile=device_profile_of(cluster),
         memory_bandwidth=_memory_bandwidths(cluster, hosts),

@@ -8,15 +8,15 @@ from typing import Any
 from simulator.diagnostics.notices import warn
 from simulator.registry import KINDS, TrainingProperties
 
-PLACEHOLDER: Mapping[str, Any] = {
+_PROXY: Mapping[str, Any] = {
     'data': {'blobs': {'samples': 20_011, 'dimensions': 31}},
     'model': {'mlp': {'hidden': [31] * 7}},
 }
+PLACEHOLDER: Mapping[str, Any] = {**_PROXY, 'optimizer': {'sgd': {'lr': 0.01}}, 'batch_size': 2}
 """Placeholder data and model for timing-only runs. Their results are not reported."""
 
 LOCKSTEP_ROUNDS = 2  # if every round ends with the same model everywhere, all take equally long
 DEFAULT_ROUNDS = 20  # otherwise the first one differs, and must not dominate
-_FIXED_BY_PLAN: Mapping[str, Any] = {'optimizer': {'sgd': {'lr': 0.01}}, 'batch_size': 2}
 
 
 def effective_keys(*, has_plan: bool) -> tuple[str, ...]:
@@ -35,7 +35,7 @@ def with_defaults(scenario: Any, standardize: Callable[[Any], Mapping[str, Any]]
     if has_plan:
         scenario = {'training': 'single_worker', **scenario}
     learning = scenario.get('learning') or {}
-    if not isinstance(learning, Mapping) or PLACEHOLDER.keys() & standardize(learning).keys():
+    if not isinstance(learning, Mapping) or _PROXY.keys() & standardize(learning).keys():
         return scenario
     learning = standardize(learning)
     training = _training_properties(scenario)
@@ -52,10 +52,10 @@ def with_defaults(scenario: Any, standardize: Callable[[Any], Mapping[str, Any]]
                 kind='no_effect',
             )
     if has_plan:
-        return {**scenario, 'learning': {**learning, **PLACEHOLDER, **_FIXED_BY_PLAN}}
+        return {**scenario, 'learning': {**learning, **PLACEHOLDER}}
     rounds = LOCKSTEP_ROUNDS if training.model_copies == 'same' else DEFAULT_ROUNDS
     stop = {} if _has_disturbances(scenario) else {'stop': {'rounds': rounds}}
-    return {**stop, **scenario, 'learning': {'optimizer': 'adam', **learning, **PLACEHOLDER}}
+    return {**stop, **scenario, 'learning': {'optimizer': 'adam', **learning, **_PROXY}}
 
 
 def _training_properties(scenario: Mapping[str, Any]) -> TrainingProperties:
