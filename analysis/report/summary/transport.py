@@ -12,7 +12,9 @@ from markupsafe import Markup
 from analysis.groups import Group
 from analysis.report.phrases import message, say
 from analysis.report.study import Study
+from simulator.compatibility.effects import lookup
 
+_NODE_LIMIT: Final = 'cluster.topology.gpu_nodes.tcp_bandwidth'
 _LIMITS: Final = {
     'link': ('the link rate', 'Faster links or fewer bytes would help; a larger window would not.'),
     'window': ('the TCP window', 'More `streams` or a larger `window` would help.'),
@@ -45,6 +47,10 @@ def transport_notes(study: Study, names: Callable[[Sequence[Group]], Markup]) ->
         )
     for limit, fractions in _main_limits(study).items():
         cause, remedy = _LIMITS[limit]
+        if limit == 'link' and any(
+            lookup(group.first.scenario, _NODE_LIMIT) for group in fractions
+        ):
+            remedy = 'Fewer bytes would help, and so would faster links up to `tcp_bandwidth`.'
         yield say(
             'The busiest TCP connections were limited by {} for {} of their time{}. {}',
             cause,

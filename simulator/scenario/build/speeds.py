@@ -22,6 +22,8 @@ from simulator.scenario.sections.devices import WithPreset
 from simulator.training.plans.single_gpu import step_seconds
 
 FULL_BATCH_SIZE = 1024  # stands for a whole shard, for which fixed costs are negligible
+MULTI_GPU_SLOWDOWN = 1.04
+"""A GPU's step among others over its step alone: the median of 17 runs in one NVLink node."""
 
 
 def preset_speed(scenario: Scenario, section: WithPreset) -> float | None:
@@ -89,10 +91,13 @@ def with_measured_speeds(
 ) -> Devices:
     """Return the devices, with each measured step converted to the FLOP/s that reproduce it.
 
-    Compression and aggregation keep the stated speed, because a step does not measure them.
+    Compression and aggregation keep the stated speed, because a step does not measure them. On
+    GPU nodes, several GPUs are each slower than one alone.
     """
     devices = hardware.devices
     throughputs = _measured_throughputs(hardware, cluster, learning)
+    if cluster.topology.properties.has_nvlink and hardware.workers > 1:
+        throughputs /= MULTI_GPU_SLOWDOWN
     is_measured = ~np.isnan(throughputs)
     speed = np.where(is_measured, throughputs * sample_flops(learning, model), devices.speed)
     return replace(devices, speed=speed, vector_speed=devices.speed, measured=is_measured)

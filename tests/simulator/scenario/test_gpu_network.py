@@ -228,3 +228,13 @@ def test_auto_uses_every_card_within_several_sites():
 @pytest.mark.parametrize(('name', 'count'), [('per_node', 1), ('per_gpu', 4)])
 def test_named_cards_equal_their_number(name, count):
     assert seconds(cluster(nic=name), 'hierarchical') == seconds(cluster(nic=count), 'hierarchical')
+
+
+@pytest.mark.parametrize(('gpus', 'expected'), [(1, 0.34850), (8, 0.35461), (32, 0.37519)])
+def test_measured_step_is_slower_among_several_gpus(gpus, expected):
+    """ResNet-50 on V100s with InfiniBand, from Oneflow-Inc/DLPerf."""
+    device = {'preset': 'V100', 'step_time': '348.5 ms'}
+    nodes = cluster(device=device, workers=gpus, gpus_per_node=8, nic=1)
+    learning = {'simulate_as': 'resnet50', 'batch_size': 128}
+    summary = summary_of(spec_of(nodes, 'ddp', stop={'rounds': 1}, learning=learning))
+    assert summary['simulated_seconds'] == pytest.approx(expected, rel=0.04 if gpus > 1 else 1e-6)

@@ -7,6 +7,7 @@ import pytest
 
 from simulator.recording import Identity, RunFolder
 from simulator.runner import execute
+from simulator.scenario.build.speeds import MULTI_GPU_SLOWDOWN
 from simulator.scenario.load import load_text
 
 # A gradient has 100 MB, which takes 0.1 s on a link within a node and 1 s on a network card.
@@ -18,11 +19,11 @@ cluster:
       {workers: 8, gpus_per_node: 4, nic: per_node, intra_node_bandwidth: 1 GB/s,
        intra_node_latency: 0 s}
   link: {bandwidth: 100 MB/s, latency: 0 s}
-  device: {step_time: 300 ms, speed: 1000000 Tflop/s}
+  device: {step_time: STEP, speed: 1000000 Tflop/s}
 learning:
   {data: digits, model: linear, optimizer: sgd, batch_size: 8, simulate_as: {parameters: 25M}}
 training: all_reduce
-"""
+""".replace('STEP', f'{0.3 / MULTI_GPU_SLOWDOWN} s')  # 300 ms among several GPUs
 
 
 @pytest.fixture

@@ -6,6 +6,7 @@ import numpy as np
 import pytest
 
 from simulator.diagnostics.errors import ScenarioError
+from simulator.scenario.build.speeds import MULTI_GPU_SLOWDOWN
 
 pytestmark = pytest.mark.slow
 
@@ -81,7 +82,7 @@ def test_a_partly_filled_node_has_a_smaller_batch(run):
 @pytest.mark.parametrize('gpu', [0, 2])
 def test_a_node_waits_for_its_slowest_gpu(run, gpu):
     summary = run(OPTION, f'cluster.overrides.devices.{gpu}.step_time=2 s')
-    assert summary['step'] == close_to(2 + SUM + CARD)
+    assert summary['step'] == close_to(2 * MULTI_GPU_SLOWDOWN + SUM + CARD)
 
 
 @pytest.mark.parametrize('gpu', [0, 2])
