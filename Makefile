@@ -46,7 +46,7 @@ test-all: test test-torch test-slow test-combinations
 mutants: $(VENV)/.ready-torch
 	$(BIN)/python tests/mutants.py $(only)
 
-# Compare simulated training and collectives with real ones, and TCP with ns-3, Linux and clouds.
+# Compare simulated GPU clusters, training and collectives with real ones, and TCP with ns-3, Linux and clouds.
 validate: $(READY)
 	$(BIN)/python -m tests.validation.gpu_clusters
 	$(BIN)/python -m tests.validation.training
