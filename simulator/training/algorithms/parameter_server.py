@@ -1,7 +1,8 @@
 """Parameter server: workers pull the model and push gradients, and servers update the model.
 
 `server/policies.py` defines BSP, SSP, ASP and backup workers. `server/bookkeeping.py` applies the
-policy, and handles timeouts, buffers and crashes.
+policy, and handles timeouts, buffers and crashes. `runtime/messaging/server_wire.py` carries the
+messages of a synchronous server in buckets, and sums them within machines.
 """
 
 from __future__ import annotations
@@ -106,6 +107,11 @@ def parameter_server(
 
     Each server sends its slice of the model to the workers that `sync` lets proceed. Once it has
     enough gradients, it aggregates them and updates its slice.
+
+    If every update averages all workers' uncompressed gradients, the GPUs of a node send one sum
+    and share one copy of the model. This changes only time and traffic. With `buckets`, a
+    synchronous server receives gradients during the backward pass. If it averages all of them and
+    has no timeout, it returns each bucket while the later ones are still arriving.
 
     A worker that crashes loses its state, and requests the model from the servers when it recovers.
     Meanwhile `bsp` (up to its timeout) and `ssp` wait for it, while `asp` and `backup` continue. If

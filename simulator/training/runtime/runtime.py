@@ -43,7 +43,7 @@ from simulator.training.runtime.lazy.offload import IdleClients
 from simulator.training.runtime.messaging.channel import Channel
 from simulator.training.runtime.messaging.inbox import Inbox, InboxContext
 from simulator.training.runtime.messaging.neighbors import Neighbors
-from simulator.training.runtime.messaging.pipelines import shared_machines
+from simulator.training.runtime.messaging.pipelines import workers_by_machine
 from simulator.training.runtime.messaging.quorum import QuorumLog
 from simulator.training.runtime.messaging.sender import Sender
 from simulator.training.runtime.messaging.server_wire import ServerWire
@@ -201,9 +201,8 @@ class Runtime:
         """Return a `ServerWire` if a server's messages are summed or split, or else a `Wire`."""
         experiment = self.experiment
         settings = self.settings
-        machines = (
-            shared_machines(experiment.cluster.graph) if settings.sums_within_machines else {}
-        )
+        graph = experiment.cluster.graph
+        machines = workers_by_machine(graph) if settings.sums_within_machines else []
         if settings.barrier is None or not (machines or self.buckets.are_several):
             return Wire(experiment, inboxes)
         fractions = self.buckets.fractions

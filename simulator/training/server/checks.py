@@ -10,8 +10,9 @@ from simulator.diagnostics.errors import ScenarioError
 from simulator.registry import CLOCKS
 from simulator.signatures import Choice
 from simulator.training.algorithm_checks import uses_low_rank
+from simulator.training.options import MEAN
 from simulator.training.run_info import ELEMENT, RunInfo
-from simulator.training.runtime.messaging.pipelines import shared_machines
+from simulator.training.runtime.messaging.pipelines import stripes, workers_by_machine
 from simulator.training.server.policies import ClockRule, Standing, clock_rule
 
 BSP = CLOCKS.choice('bsp')
@@ -116,7 +117,21 @@ def predict(info: RunInfo, *, sync: Choice, shards: int | None, **options: Any) 
         return {}
     passes = 2 * info.workers * info.rounds
     predicted = {'bytes': passes * info.parameters * ELEMENT * info.scale.bytes}
-    may_sum = info.graph is not None and shared_machines(info.graph)
-    if not (may_sum or uses_buckets(**options)):
-        predicted['messages'] = float(passes * (shards or info.servers))
+    is_mean = options.get('aggregation', MEAN).properties.is_mean
+    machines = workers_by_machine(info.graph) if is_mean and info.graph else []
+    if not (uses_buckets(**options) or (machines and info.byzantine)):
+        flows = _count_flows(info.workers, machines, shards or info.servers)
+        predicted['messages'] = 2.0 * info.rounds * flows
     return predicted
+
+
+def _count_flows(workers: int, machines: Sequence[Sequence[int]], shards: int) -> int:
+    """Return the number of transfers in one push of all workers.
+
+    A worker on one of the *machines* sends one per stripe of each shard, and any other one per
+    shard.
+    """
+    flows = (workers - sum(map(len, machines))) * shards
+    for gpus in map(len, machines):
+        flows += gpus * sum(len(list(stripes(gpus, shard, shards))) for shard in range(shards))
+    return flows

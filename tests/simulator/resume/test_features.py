@@ -51,6 +51,11 @@ SLOW = {
     'probes': digits(evaluate={'every': '1 round', 'also': ['dead_units', 'gradient_norms']}),
     'target_checks': digits(evaluate={'target': 0.3}),
     'bucketing': digits(server(aggregation={'bucketing': {'rule': 'median'}})),
+    'server_on_gpu_nodes': digits(
+        server(buckets=3),
+        cluster={'topology': {'gpu_nodes': {'workers': 4, 'gpus_per_node': 2, 'servers': 2}}},
+    ),
+    'compressed_server_buckets': digits(server(buckets=3, compression=['qsgd'])),
     'power_sgd': digits({'all_reduce': {'compression': ['powersgd']}}, servers=0),
     'cropping': digits(learning={'augmentation': {'crop': 1}}),
     'tcp': digits(cluster={'transport': 'tcp', 'link': {'packet_loss': 0.01}}),

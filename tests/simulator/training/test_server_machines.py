@@ -131,6 +131,26 @@ def test_recorded_and_predicted_traffic_agree_with_the_closed_form(simulate):
     assert result.summary['bytes'] == approx(2 * ROUNDS * 8 * GB) == predicted['bytes']
 
 
+@pytest.mark.parametrize(
+    'topology', [nodes(), nodes(gpus_per_node=3, servers=4), nodes(workers=5, servers=2)]
+)
+def test_the_predicted_number_of_messages_is_exact(simulate, topology):
+    predicted = predict_metrics(scenario(topology))
+    assert simulate(topology).summary['messages'] == predicted['messages']
+
+
+@pytest.mark.parametrize('buckets', [1, 4])
+def test_a_sum_in_transit_takes_as_long_as_one_worker_per_node(step, buckets):
+    expected = step(nodes(servers=2), {'buckets': buckets}, worker_per_node=True)
+    assert step(nodes(servers=2), {'buckets': buckets}) == approx(expected, rel=1e-3)
+
+
+def test_an_attacker_joins_the_sum_while_it_does_not_delay(simulate):
+    attack = {'nodes': [1], 'attack': {'delay': {'by': '5 s'}}, 'from': '4.5 s'}
+    result = simulate(nodes(servers=2), adversary={'workers': attack})
+    assert result.seconds == approx(ROUNDS * 5 + 5 * 2)  # the second and third gradient are late
+
+
 @pytest.mark.parametrize('buckets', [1, 4])
 @pytest.mark.parametrize(
     ('options', 'conditions'),

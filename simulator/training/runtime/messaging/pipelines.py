@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-from collections import Counter
 from collections.abc import Callable, Iterator, Sequence
 from dataclasses import dataclass
 from typing import NamedTuple
@@ -10,7 +9,7 @@ from typing import NamedTuple
 import networkx as nx
 
 from simulator.cluster.networking.transport import Envelope, Transport
-from simulator.training.run_info import nodes_with
+from simulator.training.machines.grouping import gpus_by_node
 
 
 class Flow(NamedTuple):
@@ -21,16 +20,13 @@ class Flow(NamedTuple):
     fraction: float
 
 
-def shared_machines(graph: nx.Graph[int]) -> dict[int, int]:
-    """Return the internal switch of each worker that shares its machine with another worker."""
-    switches = {
-        worker: switch
-        for worker in nodes_with(graph, 'worker')
-        for switch, link in graph[worker].items()
-        if link.get('intra_node')
-    }
-    workers = Counter(switches.values())
-    return {worker: switch for worker, switch in switches.items() if workers[switch] > 1}
+def workers_by_machine(graph: nx.Graph[int]) -> list[list[int]]:
+    """Return the workers of each machine that has several."""
+    machines = (
+        [gpu for gpu in gpus if graph.nodes[gpu]['role'] == 'worker']
+        for gpus in gpus_by_node(graph)
+    )
+    return [workers for workers in machines if len(workers) > 1]
 
 
 def stripes(gpus: int, shard: int, shards: int) -> Iterator[tuple[int, float]]:

@@ -57,8 +57,8 @@ class ServerWire(Wire):
 
     Parameters
     ----------
-    machines : mapping of int to int
-        The machine of each device whose vectors are summed with those of its neighbors.
+    machines : sequence of sequences of int
+        The groups of devices whose gradients are summed. Any other worker sends its own.
     fractions : sequence of float
         The fraction of the gradient in each bucket. Every bucket is spread over all servers.
     """
@@ -70,7 +70,7 @@ class ServerWire(Wire):
         settings: Settings,
         roster: Roster,
         channel: Channel,
-        machines: Mapping[int, int],
+        machines: Sequence[Sequence[int]],
         fractions: Sequence[float],
     ):
         super().__init__(experiment, inboxes)
@@ -81,7 +81,8 @@ class ServerWire(Wire):
         self._has_timeout = settings.barrier is not None and settings.barrier.has_timeout
         self._servers = [roster.nodes[id_] for id_ in roster.servers]
         workers = [roster.nodes[id_] for id_ in roster.workers]
-        self._machine_of = {worker: machines.get(worker.device, worker) for worker in workers}
+        first_gpu = {gpu: gpus[0] for gpus in machines for gpu in gpus}
+        self._machine_of = {node: first_gpu.get(node.device, node) for node in workers}
         self._workers_of = defaultdict[Any, list[NodeState]](list)  # by machine
         for worker, machine in self._machine_of.items():
             self._workers_of[machine].append(worker)
