@@ -32,8 +32,7 @@ class Outage:
     """
 
     def __init__(self, cluster: Cluster, device: int, *, crashes: bool = False):
-        network = cluster.network
-        outgoing = network.links_by_source[network.first[device] : network.first[device + 1]]
+        outgoing = cluster.network.links_from(device)
         self._cluster, self._device, self._crashes = cluster, device, crashes
         self._links = sorted(link ^ reverse for link in outgoing.tolist() for reverse in (0, 1))
 

@@ -82,6 +82,10 @@ class Network:
     attributes: Mapping[int, Mapping[str, Any]] = field(default_factory=dict)
     tcp: TcpModel | None = None
 
+    def links_from(self, node: int) -> Integers:
+        """Return the links that leave *node*."""
+        return self.links_by_source[self.first[node] : self.first[node + 1]]
+
     @classmethod
     def of(
         cls,

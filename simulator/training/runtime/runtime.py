@@ -212,7 +212,6 @@ class Runtime:
             experiment, inboxes, settings, self.roster, self.channel, machines, fractions
         )
         self.buckets.on_computed = wire.bucket_computed
-        experiment.cluster.on_crash.append(wire.crashed)
         return wire
 
     def _build_collectives(self) -> None:

@@ -122,6 +122,15 @@ def test_other_servers_exchange_one_vector_per_gpu(simulate, options):
     assert ((messages.source == 8) | (messages.target == 8)).all()
 
 
+def test_tensorflow_on_k80s_is_predicted_within_a_tenth(tmp_path):
+    """TensorFlow's benchmarks took 0.81 s per step. With one vector per GPU, it takes 1.9 s."""
+    made = settings(nodes(workers=32, gpus_per_node=8, servers=4, intra_node_bandwidth='16 GB/s'))
+    made['cluster'] |= {'link': {'bandwidth': '10 Gb/s'}, 'device': {'speed': '1.3 Tflop/s'}}
+    made['learning'] |= {'data': 'digits', 'batch_size': 32, 'simulate_as': 'resnet50'}
+    summary = run(Scenario.model_validate(made), tmp_path / 'run')
+    assert summary['simulated_seconds'] / ROUNDS == approx(0.81, rel=0.1)
+
+
 def test_recorded_and_predicted_traffic_agree_with_the_closed_form(simulate):
     result = simulate(nodes(servers=2), {'buckets': 4})
     links = table(result.folder, 'links')
@@ -189,13 +198,18 @@ def test_a_machine_waits_for_a_straggler_for_half_of_the_remaining_time(simulate
 
 
 @pytest.mark.parametrize('buckets', [1, 4])
-@pytest.mark.parametrize('at', [0.5, 2.2, 3.1, 4.1])  # during a pull, a step and a push
-def test_a_crash_loses_only_the_gradient_of_the_crashed_gpu(simulate, at, buckets):
+@pytest.mark.parametrize('at', [0, 0.5, 3.1, 4.1])  # before and during a pull, a step and a push
+@pytest.mark.parametrize(
+    ('fault', 'place'),
+    [('churn', {'devices': 1}), ('device_down', {'devices': 1}), ('link_down', {'links': '1-10'})],
+)
+def test_a_fault_of_one_gpu_loses_only_its_gradients(simulate, fault, place, at, buckets):
     options = {'sync': {'bsp': {'timeout': '30 s'}}}
-    crashed = simulate(nodes(servers=2), options | {'buckets': buckets}, faults=[crash(1, at, 1e3)])
-    assert crashed.summary['samples'] == 7 * ROUNDS
+    faults = [{fault: place | {'at': f'{at} s'}}]
+    result = simulate(nodes(servers=2), options | {'buckets': buckets}, faults=faults)
+    assert result.summary['samples'] == 7 * ROUNDS
     expected = simulate(STAR, options, faults=[crash(1, 0.5, 1e3)])
-    np.testing.assert_array_equal(crashed.model, expected.model)
+    np.testing.assert_array_equal(result.model, expected.model)
 
 
 @pytest.mark.parametrize('buckets', [1, 4])

@@ -94,16 +94,20 @@ class ServerWire(Wire):
         self._early_pulls: dict[tuple[NodeState, Any], Transfer] = {}  # by server and machine
         self._awaiting: dict[tuple[NodeState, NodeState], Transfer] = {}  # by worker and server
         self._arrived = defaultdict[NodeState, Counter[int]](Counter)  # workers by server, bucket
+        network = experiment.cluster.network
+        self._links = {node: network.links_from(node.device).tolist() for node in workers}
+        experiment.cluster.on_crash.append(self._crashed)
+        if self._has_timeout:  # otherwise the server waits for that worker anyway
+            experiment.cluster.fabric.on_link_change.append(self._link_changed)
 
     def carry(self, node: NodeState, target: NodeState, message: Message, size: float) -> Envelope:
         """Send a message, and return its arrival event.
 
-        Control messages, models for workers that are down, and the messages of timing attackers
+        Control messages, models for workers that are cut off, and the messages of timing attackers
         travel by themselves.
         """
         has_vector = any(isinstance(value, Vector) for value in vars(message).values())
-        is_for_absent_worker = target.host == 'worker' and target.device in self._cluster.down
-        if not has_vector or is_for_absent_worker or node.attacks('time'):
+        if not has_vector or self._is_cut_off(target) or node.attacks('time'):
             self._stop_awaiting(node, target)
             return super().carry(node, target, message, size)
         self.record(node, target, size)
@@ -132,7 +136,17 @@ class ServerWire(Wire):
                 push.computed[worker] = count
                 self._release_push(push)
 
-    def crashed(self, device: int) -> None:
+    def recall_all(self) -> None:
+        """Discard all program messages that are still in flight."""
+        super().recall_all()
+        self._new_pulls.clear()
+        self._cancel_early_pulls()
+        for transfer in list(self._active):
+            self._close(transfer)
+
+    # Faults
+
+    def _crashed(self, device: int) -> None:
         """Restart the transfers in which a crashed device took part, without that device."""
         self._start_new_pulls()
         self._cancel_early_pulls()  # they may include a gradient that the server will discard
@@ -143,13 +157,23 @@ class ServerWire(Wire):
             elif len(survivors) < len(transfer.workers):
                 self._regroup(transfer, survivors)
 
-    def recall_all(self) -> None:
-        """Discard all program messages that are still in flight."""
-        super().recall_all()
-        self._new_pulls.clear()
-        self._cancel_early_pulls()
+    def _link_changed(self, link: int) -> None:
+        """Separate a worker whose link has failed from its neighbors."""
+        cluster = self._cluster
+        if not cluster.outages[link]:
+            return
+        self._start_new_pulls()
+        ends = {int(cluster.network.source[link]), int(cluster.network.target[link])}
         for transfer in list(self._active):
-            self._close(transfer)
+            cut_off = [worker for worker in transfer.workers if worker.device in ends]
+            others = [worker for worker in transfer.workers if worker.device not in ends]
+            if cut_off and others:
+                self._regroup(transfer, others, cut_off)
+
+    def _is_cut_off(self, node: NodeState) -> bool:
+        """Return whether *node* is a worker with a failed link, as it has while it is down."""
+        outages = self._cluster.outages
+        return any(outages[link] or outages[link ^ 1] for link in self._links.get(node, ()))
 
     # Pushes
 
@@ -199,7 +223,9 @@ class ServerWire(Wire):
             self._arrived[server].clear()
             if senders := [node for node in workers if not node.attacks('time', message.round)]:
                 deadline = self.inboxes[server.id].deadline if self._has_timeout else inf
-                self._open(Transfer(server, senders, message.round, True, deadline=deadline))
+                self._open(
+                    Transfer(server, senders, message.round, is_push=True, deadline=deadline)
+                )
 
     def _reply_early(self, push: Transfer, count: int) -> None:
         """Send the first *count* buckets of the next model once all workers have pushed them."""
