@@ -32,7 +32,10 @@ SCREENSHOTS = {
     'quickstart': (screenshots.report, ROOT / 'scenarios' / 'quickstart.png'),
     'report': (screenshots.annotated_report, FOLDER / 'report.png'),
     'replay': (screenshots.replay, FOLDER / 'replay.png'),
-    'scaling': (partial(screenshots.guide_report, 'scaling', parts=2), FOLDER / 'scaling.png'),
+    'scaling': (
+        partial(screenshots.guide_report, 'scaling', parts=2, style=screenshots.FIGURES_ONLY),
+        FOLDER / 'scaling.png',
+    ),
     **{
         guide: (partial(screenshots.guide_report, guide), FOLDER / f'{guide}.png')
         for guide in ('data-parallel', 'parameter-servers', 'gossip')

@@ -40,14 +40,14 @@ def report(runs):
     return _screenshot(_quickstart(runs), f'{FIRST_SCREEN} {FIGURES_ONLY}')
 
 
-def guide_report(guide, runs, parts=1):
+def guide_report(guide, runs, parts=1, style=''):
     """Return the first screen of the report on the first *parts* YAML blocks in a *guide*."""
     page = blocks(DOCS / 'guides' / f'{guide}.md')
     scenario = [block for block in page if block.language == 'yaml'][:parts]
     file = runs / scenario[0].directives['file']
     file.write_text('\n'.join(block.code for block in scenario), encoding='utf-8')
     results = bosphorus.run(file, out=runs, progress=False)
-    return _screenshot(results.report(runs / file.stem / 'report.html'), FIRST_SCREEN)
+    return _screenshot(results.report(runs / file.stem / 'report.html'), FIRST_SCREEN + style)
 
 
 def annotated_report(runs):
