@@ -13,7 +13,7 @@ from simulator.cli import main
 from simulator.diagnostics.errors import ScenarioError
 from simulator.registry.plugins import use_plugins
 from simulator.scenario import load, load_text
-from simulator.shipped import home
+from tests.compatibility.conftest import RELEASES
 from tests.compatibility.test_command_line import command_named
 
 PACKAGES = ('bosphorus', 'simulator', 'analysis', 'topologies')
@@ -116,8 +116,10 @@ def test_the_plugins_of_the_guide_run_and_keep_their_contracts(release, tmp_path
             plugin.with_suffix('.yaml'), sets=sets, seed=1, plugins=[plugin], progress=False
         )
         assert not results.failed, plugin.name
-        # `test_contracts.py` checks the plug-ins that are still shipped unchanged.
-        shipped = home() / 'own' / plugin.name
-        if plugin.parent.name == 'own' and plugin.read_bytes() != shipped.read_bytes():
+        if plugin.parent.name != 'own':
+            continue
+        # A plug-in that the latest release ships unchanged is checked with that release.
+        latest = release.with_name(RELEASES[-1]) / plugin.relative_to(release)
+        if plugin == latest or plugin.read_bytes() != latest.read_bytes():
             result = CliRunner().invoke(main, ['check', str(plugin)])
             assert result.exit_code == 0, result.output
