@@ -259,7 +259,7 @@ def build_devices(cluster: Cluster, graph: nx.Graph[int], seeds: Seeds) -> Devic
         If an override refers to a missing device.
     """
     device, hosts = cluster.device, _hosts(graph)
-    values = {
+    values: dict[str, Any] = {
         quantity: np.full(hosts, np.inf) if value is None else sample_values(value, rng, hosts)
         for quantity, value, rng in (
             (quantity, getattr(device, quantity), seeds.stream(quantity))
