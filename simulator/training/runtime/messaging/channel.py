@@ -74,9 +74,10 @@ class Compression(Batched, Skippable):
     """A batched function that compresses the vectors of many senders at once.
 
     Decoded model differences are multiplied by *factor*, which makes the compressor a contraction.
+    *time* is its `CompressionTime`.
     """
 
-    def __init__(self, compressor: Compressor, time: CompressionTime, factor: float = 1.0):
+    def __init__(self, compressor: Compressor, factor: float = 1.0, *, time: Any = None):
         self.compressor = compressor
         self.time = time
         self.factor = factor
@@ -139,7 +140,7 @@ class Channel:
         initial: Vector,
         attacks: ValueAttacks | None,
         usage: Usage,
-        costs: ComputeCosts,
+        costs: ComputeCosts | None = None,
     ):
         self._experiment = experiment
         self._settings = settings
@@ -147,7 +148,7 @@ class Channel:
         self._initial = initial
         self._attacks = attacks
         self._usage = usage
-        self._costs = costs
+        self._costs = costs or ComputeCosts(experiment)
         self.bytes_per_element = experiment.wire_bytes(1)
         self._totals = defaultdict[str, Any](lambda: np.zeros(2))  # raw and compressed bytes
         self._all_reduce_totals = np.zeros(2)
@@ -185,11 +186,12 @@ class Channel:
     def _add_compressions(self, host: str, choices: Sequence[Choice]) -> None:
         time_of = partial(CompressionTime, self._experiment, self._settings, self._costs)
         if compressor := self._compose(choices):
-            self._compressions[host, False] = Compression(compressor, time_of(choices, compressor))
+            time = time_of(choices, compressor)
+            self._compressions[host, False] = Compression(compressor, time=time)
         if without_feedback := self._compose(_without_feedback(choices)):
             factor, kept_fraction = contraction(without_feedback, self._experiment.parameters)
             time = time_of(_without_feedback(choices), without_feedback)
-            self._compressions[host, True] = Compression(without_feedback, time, factor)
+            self._compressions[host, True] = Compression(without_feedback, factor, time=time)
             self.contractions[host] = kept_fraction
             if isinstance(without_feedback.form, Floats) and (kept_fraction or 0) > ONLY_ROUNDS:
                 self._casting_hosts.add(host)
