@@ -157,10 +157,10 @@ def network_cards(graph: Graph) -> dict[int, list[tuple[int, int]]]:
     {2: [(4, 7)], 0: [(5, 7)], 1: [(6, 7)]}
     """
     cards: dict[int, list[tuple[int, int]]] = {}
-    for port, machine in graph.nodes(data='group'):
-        for switch in graph[port] if machine is not None else ():
-            if 'group' not in graph.nodes[switch]:
-                cards.setdefault(machine, []).append((port, switch))
+    for port, data in graph.nodes(data=True):
+        for switch in graph[port]:
+            if 'group' in data and 'group' not in graph.nodes[switch]:
+                cards.setdefault(data['group'], []).append((port, switch))
     return cards
 
 

@@ -105,6 +105,6 @@ def test_a_default_algorithm_raises_no_warning_even_when_stored(load, tmp_path):
 def test_gathering_follows_the_algorithm(load, run, algorithm, steps):
     """Each step crosses two links, and every rank receives seven packets of half a gradient."""
     star = 'cluster.topology={star: {workers: 8}}', 'cluster.link.latency=0.5 s'
-    sets = *star, *GATHERED, f'{OPTIONS}.algorithm={algorithm}'
+    sets = *star, *GATHERED, f'{OPTIONS}.algorithm={algorithm}', 'cluster.device.step_time=0.3 s'
     assert not about_the_algorithm(load(*sets).warnings)
     assert run(*sets)['step'] == pytest.approx(0.3 + steps + 7 / 2, rel=1e-3)
