@@ -2,17 +2,19 @@
 
 from __future__ import annotations
 
-from collections.abc import Sequence
+from collections.abc import Callable, Mapping, Sequence
 from math import isfinite, nan
+from operator import itemgetter
 from statistics import fmean
 from typing import Final, NamedTuple
 
 import numpy as np
 
+from analysis.endings import FINAL_VALUES
 from analysis.groups import Group
 from analysis.load import Run
 from analysis.measures import Criterion
-from analysis.metrics.curves import curve, curve_points
+from analysis.metrics.curves import curve, curve_points, round_ends
 from analysis.significance import paired_test
 from analysis.text import count, number, quantity
 
@@ -20,8 +22,11 @@ UNEQUAL: Final = 2.0
 """Ratio from which a report states that a variant had a larger budget than its rival."""
 
 _SAME: Final = 1.1  # ratio up to which two budgets count as equal
+_NANOSECOND: Final = 1e-9  # the resolution of the traces
 
 _RESOURCES: Final = {'time': 'simulated_seconds', 'traffic': 'bytes', 'samples': 'samples'}
+
+_TO_TARGET: Final = {'time': 'time_to_target', 'traffic': 'bytes_to_target'}
 
 _CURVES: Final = {
     'final_accuracy': 'test_accuracy',
@@ -38,19 +43,21 @@ class EqualTime(NamedTuple):
     ----------
     seconds : float
         That time, averaged over seeds.
-    leader, rival : float
-        The best mean that the leader by final value can have had then, and the worst that its rival
-        can have had. They are the values of the evaluations before or after that time.
+    winner : Group or None
+        The variant that is ahead then, whichever evaluation before or after that time applies.
+    values : mapping of Group to float
+        The worst mean that the winner can have had, and the best that its rival can have had.
+        Without a winner, the means at the last evaluations up to that time.
     """
 
     seconds: float
-    leader: float
-    rival: float
+    winner: Group | None
+    values: Mapping[Group, float]
 
 
 def is_final_value(criterion: Criterion) -> bool:
     """Return whether the metric scores the trained model, and so depends on the budget."""
-    return criterion.by.endswith(('_accuracy', '_loss', '_perplexity'))
+    return criterion.by.endswith(FINAL_VALUES)
 
 
 def common_budget(groups: Sequence[Group]) -> str:
@@ -69,9 +76,16 @@ def common_budget(groups: Sequence[Group]) -> str:
     return ''
 
 
-def budget_ratios(leader: Group, rival: Group) -> dict[str, float]:
+def samples_per_round(group: Group) -> float:
+    """Return the mean number of training samples in a round of a group's first run."""
+    summary = group.first.summary
+    return float((summary.get('samples') or 0) / (summary.get('rounds') or 1))
+
+
+def budget_ratios(leader: Group, rival: Group, *, to_target: bool = False) -> dict[str, float]:
     """Return the resources of which *leader* used at least `UNEQUAL` times as much as *rival*."""
-    ratios = {name: _ratio(leader, rival, column) for name, column in _RESOURCES.items()}
+    columns = _TO_TARGET if to_target else _RESOURCES
+    ratios = {name: _ratio(leader, rival, column) for name, column in columns.items()}
     return {name: ratio for name, ratio in ratios.items() if ratio >= UNEQUAL}
 
 
@@ -81,37 +95,57 @@ def _ratio(leader: Group, rival: Group, column: str) -> float:
 
 
 def reversal_at_equal_time(criterion: Criterion, leader: Group, rival: Group) -> EqualTime | None:
-    """Return the results at equal time if *rival* is significantly ahead of *leader* there.
-
-    With too few seeds for a test, it must be ahead in every seed.
-    """
+    """Return the results at equal time if *leader* ran longer, and *rival* is ahead there."""
     ran_longer = _ratio(leader, rival, 'simulated_seconds') > _SAME
-    if not ran_longer or criterion.failed_seeds(leader) or criterion.failed_seeds(rival):
+    result = lead_at_equal_time(criterion, leader, rival) if ran_longer else None
+    return result if result and result.winner is rival else None
+
+
+def lead_at_equal_time(criterion: Criterion, first: Group, second: Group) -> EqualTime | None:
+    """Compare two variants at the end of the shorter one's runs.
+
+    The winner must be significantly ahead, or ahead in every seed if there are too few for a test.
+    The result is None if the runs are about equally long, or their curves cannot be compared.
+    """
+    pair = first, second
+    is_unequal = any(_ratio(a, b, 'simulated_seconds') > _SAME for a, b in (pair, pair[::-1]))
+    if not is_unequal or any(map(criterion.failed_seeds, pair)):
         return None
     metric = _CURVES.get(criterion.by, criterion.by)
-    if not all(
-        _contains(run, metric, criterion.figure(run)) for run in (*leader.runs, *rival.runs)
-    ):
+    runs = (*first.runs, *second.runs)
+    if not all(_contains(run, metric, criterion.figure(run)) for run in runs):
         return None
+    seconds = {
+        seed: min(float(run.summary['simulated_seconds']) for run in runs if run.seed == seed)
+        for seed in {run.seed for run in first.runs} & {run.seed for run in second.runs}
+    }
     best, worst = (min, max) if criterion.measure.best == 'lowest' else (max, min)
-    seconds, leading, trailing = {}, {}, {}
-    for seed in {run.seed for run in leader.runs} & {run.seed for run in rival.runs}:
+
+    def values(group: Group, choose: Callable[[list[float]], float]) -> dict[int, float]:
         # a group that is pooled over attacks has several runs per seed, of which the worst counts
-        ours, theirs = ([run for run in g.runs if run.seed == seed] for g in (leader, rival))
-        limit = min(float(run.summary['simulated_seconds']) for run in (*ours, *theirs))
-        seconds[seed] = limit
-        leading[seed] = worst(best(_values_around(run, metric, limit)) for run in ours)
-        trailing[seed] = worst(worst(_values_around(run, metric, limit)) for run in theirs)
-    if not seconds or not all(map(isfinite, [*leading.values(), *trailing.values()])):
+        return {
+            seed: worst(
+                choose(_values_around(r, metric, end)) for r in group.runs if r.seed == seed
+            )
+            for seed, end in seconds.items()
+        }
+
+    if not seconds:
         return None
-    test = paired_test(leading, trailing, drawn=criterion.drawn(leader) or criterion.drawn(rival))
-    if test.too_few_seeds:
-        is_reversed = all(criterion.better(trailing[seed], leading[seed]) for seed in seconds)
-    else:
-        is_reversed = test.significant and criterion.is_worse(test)
-    if not is_reversed:
-        return None
-    return EqualTime(*(fmean(by_seed.values()) for by_seed in (seconds, leading, trailing)))
+    for winner, loser in (pair, pair[::-1]):
+        low, high = values(winner, worst), values(loser, best)
+        if not all(map(isfinite, [*low.values(), *high.values()])):
+            return None
+        test = paired_test(high, low, drawn=any(map(criterion.drawn, pair)))
+        if test.too_few_seeds:
+            is_ahead = all(criterion.better(low[seed], high[seed]) for seed in seconds)
+        else:
+            is_ahead = test.significant and criterion.is_worse(test)
+        if is_ahead:
+            means = {winner: fmean(low.values()), loser: fmean(high.values())}
+            return EqualTime(fmean(seconds.values()), winner, means)
+    latest = {group: fmean(values(group, itemgetter(0)).values()) for group in pair}
+    return EqualTime(fmean(seconds.values()), None, latest)
 
 
 def _contains(run: Run, metric: str, value: float) -> bool:
@@ -123,7 +157,9 @@ def _contains(run: Run, metric: str, value: float) -> bool:
 def _values_around(run: Run, metric: str, seconds: float) -> list[float]:
     """Return a metric at the last evaluation up to *seconds*, and at the first one from then on."""
     times, values = curve_points(curve(run), 'seconds', metric).T
-    nanosecond = 1e-9  # the resolution of the traces
-    before = values[times <= seconds + nanosecond][-1:]
-    after = values[times >= seconds - nanosecond][:1]
+    if 'clients' in run.summary:  # a federated model stays the same until its round ends
+        ends = round_ends(run)
+        seconds = float(ends[ends <= seconds + _NANOSECOND].max()) if ends.min() <= seconds else 0.0
+    before = values[times <= seconds + _NANOSECOND][-1:]
+    after = values[times >= seconds - _NANOSECOND][:1]
     return [*before.tolist(), *after.tolist()]

@@ -311,7 +311,10 @@ def _conditions(
 ) -> list[str]:
     """Return the scenario keys that define experimental conditions rather than variants."""
     numbers = [
-        key for key, values in factors.items() if all(_number(key, value) for value in values)
+        key
+        for key, values in factors.items()
+        if key not in ('scenario', 'variant')  # a name stays a name, even if it is `10 %`
+        and all(parse_setting(key, value) for value in values)
     ]
     if baseline_key is not None:
         return (
@@ -426,7 +429,7 @@ def _describe_conditions(
         phrases = []
         for (key, values), part in zip(factors.items(), parts, strict=True):
             value = values[columns.numbers.index(index)]
-            is_key = part and _number(key, value) and not noun_of(key)
+            is_key = part and parse_setting(key, value) and not noun_of(key)
             phrases.append(
                 f'{short_key(key)} = {plain(value)}' if is_key else with_noun(key, value, part)
             )
@@ -451,7 +454,9 @@ def _with_numeric_axis(
     design: Design, key: str, factors: Mapping[str, list[Any]], columns: _Combined
 ) -> Design:
     """Sort the conditions by the value of *key*, if all of its values are numeric."""
-    numbers = [parsed for value in factors[key] if (parsed := _number(key, value)) is not None]
+    numbers = [
+        parsed for value in factors[key] if (parsed := parse_setting(key, value)) is not None
+    ]
     if len(numbers) < len(factors[key]):
         return design
     magnitudes = np.array([number for number, _ in numbers])
@@ -488,7 +493,7 @@ def _is_count(key: str, values: Sequence[Any], groups: Sequence[Group]) -> bool:
     return not is_real and all(isinstance(value, int) for value in values)
 
 
-def _number(key: str, setting: Any) -> tuple[float, Kind] | None:
+def parse_setting(key: str, setting: Any) -> tuple[float, Kind] | None:
     """Parse a quantity such as `1 Gb/s`, and return its value in base units and its dimension.
 
     Returns None if the value is neither a number nor a quantity.

@@ -13,6 +13,7 @@ from typing import Final
 
 import numpy as np
 
+from analysis.endings import different_endings
 from analysis.groups import Group
 from analysis.load import Run
 from analysis.metrics import curve
@@ -416,6 +417,7 @@ class Criterion:
             or (_different_targets(groups) if self.by in COSTS_TO_TARGET else '')
             or ('' if self._on_client_splits else _different_scopes(self.by, groups))
             or (self._different_data(groups) if check_data else '')
+            or different_endings(self.by, groups)
             or (_different_rounds(self.by, groups) if self.by in _IN_ROUNDS else '')
         )
 

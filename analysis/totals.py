@@ -7,6 +7,7 @@ from typing import Any, Final
 
 import pandas as pd
 
+from analysis.design import parse_setting
 from analysis.groups import find_changed_keys, plain
 from analysis.load import Run, Units
 from analysis.text import unit_name
@@ -23,8 +24,9 @@ def totals(runs: Sequence[Run]) -> pd.DataFrame:
     DataFrame
         One row per run, in the given order. The columns are `scenario`, `variant` and `status`
         (categorical), `id`, `seed`, one per varied key (numbers, or strings as the scenario writes
-        them), and one per number in the summaries, such as `simulated_seconds` and `bytes`. Missing
-        values are NaN. `attrs['units']` gives the unit of each numeric column.
+        them; quantities sort by value), and one per number in the summaries, such as
+        `simulated_seconds` and `bytes`. Missing values are NaN.
+        `attrs['units']` gives the unit of each numeric column.
 
     Examples
     --------
@@ -32,8 +34,9 @@ def totals(runs: Sequence[Run]) -> pd.DataFrame:
 
         totals(load(Path('runs')).runs).groupby('variant')['simulated_seconds'].median()
     """
-    rows = zip(runs, find_varied_settings(runs), strict=True)
-    frame = pd.DataFrame([_row(run, settings) for run, settings in rows])
+    settings = find_varied_settings(runs)
+    frame = pd.DataFrame([_row(run, values) for run, values in zip(runs, settings, strict=True)])
+    frame = with_ordered_quantities(frame, settings)
     for column in frame.columns.intersection(list(_TEXTS)):
         frame[column] = frame[column].astype('category')
     numbers = [str(name) for name in frame.select_dtypes('number')]
@@ -52,6 +55,23 @@ def find_varied_settings(runs: Sequence[Run]) -> list[dict[str, Any]]:
         {key: _cell(run.vary[key] if key in run.vary else run.chosen(key)) for key in keys}
         for run in runs
     ]
+
+
+def with_ordered_quantities(
+    frame: pd.DataFrame, settings: Sequence[Mapping[str, Any]]
+) -> pd.DataFrame:
+    """Make each varied setting with a unit an ordered categorical, so that it sorts by value.
+
+    Labels that are no quantity, such as `none`, come last.
+    """
+    for key in settings[0] if settings else ():
+        labels = [*dict.fromkeys(values[key] for values in settings)]
+        parsed = {label: number for label in labels if (number := parse_setting(key, label))}
+        if any(isinstance(label, str) for label in parsed):
+            order = sorted(parsed, key=lambda label: parsed[label][0])
+            order += [label for label in labels if label not in parsed]
+            frame[key] = pd.Categorical(frame[key], order, ordered=True)
+    return frame
 
 
 def _cell(value: Any) -> Any:

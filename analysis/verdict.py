@@ -19,7 +19,7 @@ from analysis.design import Design
 from analysis.groups import Group
 from analysis.measures import Criterion
 from analysis.significance import ALPHA, Evidence, adjust_p_values, hochberg, seeds_needed
-from analysis.statistics import Contrast, interval
+from analysis.statistics import Contrast
 
 _MAX_MARKED = 6  # crossings that remain distinguishable in a figure
 
@@ -93,11 +93,11 @@ class Crossing(NamedTuple):
     before, after : int
         The variant that is ahead below that point, and the one that is ahead above it.
     at : float
-        The point, interpolated between the values that were run. It is NaN if the parameter is a
-        count, or if runs next to the point diverged or missed the target.
+        An estimate of the point, by interpolation. It is NaN if the parameter is a count, or if
+        runs next to the point diverged or missed the target.
     low, high : float
-        95 % confidence interval over seeds; NaN if results are deterministic or some seed has no
-        crossing there. If `at` is NaN, the values that were run on either side of the crossing.
+        The values that were run on either side of the crossing. The error of the interpolation is
+        unknown, so the crossing can be anywhere between them.
     """
 
     before: int
@@ -284,7 +284,7 @@ def _crossings(
 ) -> list[Crossing]:
     decided = [(x, variant) for x, variant in _ahead(criterion, pair, tests) if variant >= 0]
     return [
-        Crossing(before, after, *_locate_crossing(criterion, design, pair, (start, end)))
+        Crossing(before, after, _locate_crossing(criterion, design, pair, (start, end)), start, end)
         for (start, before), (end, after) in pairwise(decided)
         if before != after
     ]
@@ -292,13 +292,13 @@ def _crossings(
 
 def _locate_crossing(
     criterion: Criterion, design: Design, pair: tuple[int, int], ends: tuple[float, float]
-) -> tuple[float, float, float]:
-    """Estimate the crossover point of two variants in a given range, with a confidence interval."""
+) -> float:
+    """Estimate the crossover point of two variants in a given range, or return NaN."""
     lines = [{x: g for x, g in design.along(v) if ends[0] <= x <= ends[1]} for v in pair]
     places = sorted(lines[0].keys() & lines[1].keys())
     runs = [run for line in lines for x in places for run in line[x].runs]
     if design.discrete or any(map(criterion.failed, runs)):
-        return nan, *ends
+        return nan
     seeds = set.intersection(
         *({run.seed for run in line[x].runs} for line in lines for x in places)
     )
@@ -310,10 +310,7 @@ def _locate_crossing(
         at = _last_zero_crossing(axis, gaps.mean(axis=1))
     if isnan(at):
         at = (axis[0] + axis[-1]) / 2
-    by_seed = [_last_zero_crossing(axis, column) for column in gaps.T]
-    drawn = any(criterion.drawn(line[places[0]]) for line in lines)
-    low, high = interval(by_seed) if drawn and np.isfinite(gaps).all() else (nan, nan)
-    return (exp(at), exp(low), exp(high)) if logarithmic else (at, low, high)
+    return exp(at) if logarithmic else at
 
 
 def _gaps(

@@ -233,7 +233,7 @@ class Results:
         """Concatenate per-run data frames, adding leading columns that identify each run."""
         import pandas as pd
 
-        from analysis.totals import find_varied_settings
+        from analysis.totals import find_varied_settings, with_ordered_quantities
 
         settings = find_varied_settings([run for run, _ in frames])
         labeled = [
@@ -241,6 +241,7 @@ class Results:
             for (run, frame), values in zip(frames, settings, strict=True)
         ]
         combined = pd.concat(labeled, ignore_index=True) if labeled else pd.DataFrame()
+        combined = with_ordered_quantities(combined, settings)
         leading = [c for values in settings for c in ('variant', *values, 'seed')]
         order = [*dict.fromkeys(leading), *combined.columns]
         return combined[list(dict.fromkeys(order))]

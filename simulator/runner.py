@@ -31,6 +31,7 @@ from simulator.scenario.build.model_files import find_model_file
 from simulator.scenario.build.predictions import memory_requirements, predict_metrics
 from simulator.scenario.build.randomness import randomness_notes
 from simulator.scenario.build.setup import build_setup
+from simulator.scenario.build.uncounted import uncounted_costs
 from simulator.scenario.checks.warnings.gpu_network import note_network_assumptions
 from simulator.scenario.checks.warnings.hardware import warn_of_nominal_rates
 from simulator.scenario.checks.warnings.ineffective import warn_of_ineffective_settings
@@ -245,6 +246,8 @@ def _note_setup(folder: Path, scenario: Scenario, experiment: Experiment) -> Non
         _note_data_and_model(folder, learning)
     _note_profile(folder, scenario, experiment.scale.large)
     _note_adversary(folder, scenario, experiment)
+    if uncounted := uncounted_costs(training):
+        note(folder, uncounted_costs=uncounted)
     if training.is_plugin and (metric := training.properties.compared_by):
         note(folder, compared_by={training.key: metric})  # reports know the built-ins
 

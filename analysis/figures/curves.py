@@ -9,6 +9,7 @@ import numpy as np
 import pandas as pd
 from matplotlib.axes import Axes
 
+from analysis.figures.events import mark_events
 from analysis.figures.marks import mark, trace
 from analysis.figures.style import (
     MUTED,
@@ -198,6 +199,7 @@ def learning(
     _scales(ax, limits, x, y)
     if not log and any(has_diverged(run) for g in groups for run in g.runs):
         ax.set_xlim(left=-0.02 * ax.get_xlim()[1])  # a cross at 0 would touch the tick labels
+    mark_events(ax, groups, x)
     if early:
         tips = {g.index: f'{g.label}: diverged before the first evaluation shown' for g in early}
         crosses_above(ax, ax.get_xlim()[0], tips, centered=False)

@@ -203,12 +203,13 @@ def _mark_failures(ax: Axes, design: Design, criterion: Criterion) -> None:
 
 def _mark_crossing(ax: Axes, design: Design, crossing: Crossing) -> None:
     claim = f'{design.variants[crossing.after]} overtakes {design.variants[crossing.before]}'
+    claim += f' {design.between(crossing.low, crossing.high)}'
     if np.isnan(crossing.at):
         shading = ax.axvspan(crossing.low, crossing.high, color=MUTED, alpha=0.08, linewidth=0)
-        mark(shading, tip=f'{claim} {design.between(crossing.low, crossing.high)}')
+        mark(shading, tip=claim)
     else:
         line = ax.axvline(crossing.at, color=MUTED, linewidth=1.1, linestyle=(0, (1, 2)), zorder=1)
-        mark(line, tip=f'{claim} at {design.written(crossing.at)}')
+        mark(line, tip=f'{claim} (estimate: {design.written(crossing.at)})')
 
 
 def heat_map(

@@ -24,7 +24,7 @@ _SMALL_RATIO: Final = 0.015  # below it, a reduction would be rounded to 99 % or
 
 # No English word has only consonants, or starts with three others than these: sgd, rmsprop.
 _ABBREVIATION = r'[^aeiouy\W]+\b|(?!s[cpt][hlr]|[cst]hr)[^aeiouy\W]{3}'
-_FIRST_LETTER = re.compile(rf'^((?:<[^>]*>)*)(?!{_ABBREVIATION})([a-z])(?=[a-z]* |[a-z]+\b)')
+_FIRST_LETTER = re.compile(rf'^((?:<b>)*)(?!{_ABBREVIATION})([a-z])(?=[a-z]* |[a-z]+\b)')
 _CODE = re.compile(r'(?<!`)`([^`\n]+)`(?!`)')
 
 

@@ -85,7 +85,18 @@ class Study:
         if design.reference is not None:
             cases += [[g for _, g in design.along(v)] for v in range(len(design.variants))]
         reason = next(filter(None, map(named.unlike, cases)), '')
-        return reason and f'{named.title} is not comparable because {reason}'
+        return reason and f'{named.subject} is not comparable because {reason}'
+
+    @property
+    def cases(self) -> list[list[Group]]:
+        """The groups that the report compares directly, as one list per condition.
+
+        All groups form a single list if there is a baseline condition or only one variant.
+        """
+        design = self.design
+        if design.reference is not None or len(design.variants) == 1:
+            return [design.groups]
+        return [design.under(place) for place in range(len(design.conditions))]
 
     @property
     def missed(self) -> str:

@@ -17,7 +17,7 @@ from rich.text import Text
 
 from simulator.diagnostics.messages import Diagnostic
 from simulator.diagnostics.notices import plural, stored_warnings
-from simulator.diagnostics.study import StudyWarnings
+from simulator.diagnostics.study import StudyWarnings, warning_keys
 from simulator.recording import Progress as RunProgress
 from simulator.sweep.job import Job, Outcome, Watcher
 
@@ -359,12 +359,21 @@ def _switching(processes: int) -> str:
 
 
 class _WarningLines:
-    """Formats the warnings of finished runs, so that each study prints a warning once."""
+    """Formats the warnings and errors of runs, so that each study prints a message once."""
 
     def __init__(self, jobs: Sequence[Job]) -> None:
         self._jobs = jobs
         self._studies: dict[str, StudyWarnings] = {}
         self._warned_variants: set[tuple[str, str]] = set()
+        self._first_failures: dict[tuple[str, str, str], str] = {}
+
+    def error_of(self, outcome: Outcome) -> str:
+        """Return a run's error, or name a run of its variant that had it, with other numbers."""
+        job = outcome.job
+        [((pattern, _), error)] = warning_keys([str(outcome.error)])
+        key = job.identity.scenario, job.identity.variant, pattern
+        first = self._first_failures.setdefault(key, label(job))
+        return error if first == label(job) else f'the same error as {first}'
 
     def of(self, outcome: Outcome) -> list[str]:
         """Return the lines to print below a run's outcome."""
@@ -387,7 +396,7 @@ class _WarningLines:
 
 def _outcome_text(outcome: Outcome, warnings: _WarningLines) -> str:
     if outcome.status == 'failed':
-        return f'{label(outcome.job)}: failed: {outcome.error}'
+        return f'{label(outcome.job)}: failed: {warnings.error_of(outcome)}'
     how = 'already finished' if outcome.skipped else 'finished'
     metrics = _metrics(outcome.summary)
     line = f'{label(outcome.job)}: {how}' + (f' ({", ".join(metrics)})' if metrics else '')

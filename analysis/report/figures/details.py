@@ -53,7 +53,7 @@ from analysis.report.figures.curves import SEEDS, curve_caption, has_curve, swee
 from analysis.report.figures.main_figure import final_values, main_curve, variant_legend
 from analysis.report.figures.panels import HALF, Draw, Figure, Mark, Panel, swatch
 from analysis.report.figures.parallelism import is_one_plan, plan_figures
-from analysis.report.figures.redundancy import is_same_for_all
+from analysis.report.figures.redundancy import has_one_part, is_same_for_all
 from analysis.report.figures.scales import (
     Scale,
     error_scale,
@@ -302,6 +302,8 @@ def _detail_figure(study: Study, detail: Detail) -> Figure | None:
     groups = [g for g in groups if detail.has(g)]
     if not groups or is_same_for_all(detail.key, detail.metric, groups):
         return None
+    if all(map(_is_collective, groups)) and has_one_part(detail.key, groups):
+        return None  # every bar would be 100 % communication
     figure = _figure(study, detail, groups)
     seed = study.which_seed if detail.section in FIRST or detail.each is not None else ''
     if seed and detail.legend is ON_PATH and reach_target(groups):

@@ -119,7 +119,7 @@ def _sweep_figure(study: Study) -> Figure:
     sentences = [_seed_caption('Bars: minimum to maximum over seeds.', varying)]
     crossings = select_crossovers(criterion, design)
     if any(not np.isnan(crossing.at) for crossing in crossings):
-        sentences.append('Vertical lines mark crossings.')
+        sentences.append('Vertical lines: crossings, estimated by interpolation.')
     if lead_changes(design, criterion):
         sentences.append('Shaded: the lead changes between these values.')
     if off_scale(design, criterion):

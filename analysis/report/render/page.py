@@ -42,7 +42,7 @@ from analysis.report.sections.unfinished import (
 )
 from analysis.report.study import Study
 from analysis.report.summary.brief import Brief
-from analysis.report.summary.caveats import extension_notice, extension_settings
+from analysis.report.summary.budgets import extension_notice, extension_settings
 from analysis.report.summary.headline import answer_of, headline
 from analysis.report.summary.notes import chance_notice, grid_edge_notice, notes
 from analysis.report.summary.protocol import describe_checkpoint, describe_protocol

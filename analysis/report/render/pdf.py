@@ -10,6 +10,7 @@ from typing import Final
 
 import matplotlib as mpl
 from fpdf import FPDF, FontFace
+from markupsafe import Markup
 from matplotlib.font_manager import FontProperties, findfont, get_font
 
 from analysis.figures.style import INK, MUTED, RULE, fit, font_families, panel, use_report_style
@@ -162,7 +163,7 @@ def _table(pdf: FPDF, table: Table) -> None:
                     best = column > 0 and source.cells[column - 1].best
                     row.cell(texts[column], style=FontFace(emphasis='B') if best else None)
         pdf.ln(TABLE_FONT_SIZE)
-    _note(pdf, f'{table.note} {table.protocol}'.strip())
+    _note(pdf, Markup(' ').join([table.note, table.protocol]).strip())
 
 
 def _column_width(pdf: FPDF, column: Sequence[str]) -> float:

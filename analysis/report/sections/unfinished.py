@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Sequence
 from functools import partial
+from textwrap import shorten
 from typing import Final
 
 from markupsafe import Markup
@@ -13,14 +14,16 @@ from analysis.groups import Group, group
 from analysis.load import Run
 from analysis.metrics import AXES, curve
 from analysis.report.figures.panels import FULL, Figure, Mark, Panel, sample
-from analysis.report.phrases import bold, say, shortlist
+from analysis.report.phrases import bold, message, say, shortlist
 from analysis.report.study import Study
 from analysis.report.tables.results import Cell, Row, Table
 from analysis.text import Kind, quantity
+from simulator.diagnostics.errors import as_sentence
 from simulator.diagnostics.notices import plural
 
 MAX_LINES: Final = 12
 MAX_ROWS: Final = 200
+MAX_ERROR_LENGTH: Final = 240  # characters; the list of runs has the whole message
 _METRICS: Final[dict[str, tuple[str, Kind]]] = {
     'test_accuracy': ('test accuracy', 'share'),
     'test_loss': ('test loss', 'number'),
@@ -63,7 +66,23 @@ def partial_notice(study: Study) -> Markup:
         groups = group([*study.runs, *study.aside])
         if absent := [bold(g) for g in groups if not any(run.finished for run in g.runs)]:
             sentences.insert(1, say('No run of {} has finished.', shortlist(absent)))
-    return Markup(' ').join(sentences)
+    return Markup(' ').join([*sentences, *_first_error(study)])
+
+
+def _first_error(study: Study) -> list[Markup]:
+    """Return a sentence with the start of the error of the first run that failed, if one did."""
+    failed = [run for run in (*study.runs, *study.aside) if run.manifest.get('error')]
+    if not failed:
+        return []
+    reason = str(failed[0].manifest['error']).partition('\n')[0]
+    reason = shorten(as_sentence(reason), MAX_ERROR_LENGTH, placeholder=' ...')
+    return [
+        say(
+            'The first failure was in {}: {}',
+            bold(failed[0].variant or failed[0].name),
+            message(reason),
+        )
+    ]
 
 
 def partial_curves(runs: Sequence[Group]) -> Figure | None:

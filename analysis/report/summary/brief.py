@@ -68,7 +68,12 @@ def _plain(sentence: str) -> str:
 
 
 def _wrap(sentence: str) -> str:
-    return fill(_plain(sentence), WIDTH, break_on_hyphens=False)
+    """Wrap a sentence without breaking its code, so that a setting can be pasted."""
+    parts = (
+        text.replace(' ', '\0') if kind == 'code' else text for kind, text in fragments(sentence)
+    )
+    wrapped = fill(''.join(parts), WIDTH, break_on_hyphens=False, break_long_words=False)
+    return wrapped.replace('\0', ' ')
 
 
 def _pad(column: Sequence[str], *, left: bool) -> list[str]:

@@ -24,6 +24,7 @@ from analysis.report.summary.outcomes import (
     variant_name,
     where_again,
     with_verb,
+    within,
 )
 from analysis.report.summary.retention import retention
 from analysis.significance import Evidence
@@ -96,9 +97,9 @@ def baseline_variant(study: Study) -> Answer | None:
         _overtaking(study, pairs)
         or _largest_gain(study, finite, place)
         or _elsewhere(study, finite, shown)
-        or _certainty(shown)
+        or _certainty(study, shown)
     )
-    return Answer(result, other, _comparisons(study, [*shown, *pairs]))
+    return Answer(result, other, _comparisons(study, [*shown, *pairs]), len(shown))
 
 
 def _size(study: Study, pair: _Pair) -> float:
@@ -129,14 +130,18 @@ def _difference(study: Study, pair: _Pair) -> Markup:
     return say('{} with {}{}', size, variant_name(study, pair.group), _significance_note(pair.test))
 
 
-def _certainty(pairs: Sequence[_Pair]) -> Markup:
+def _certainty(study: Study, pairs: Sequence[_Pair]) -> Markup:
     tests = [pair.test for pair in pairs if pair.test.contrast.drawn]
     if not tests:
         return Markup('')
     seeds = min(test.contrast.seeds for test in tests)
     if not (significant := sum(test.significant for test in tests)):
-        is_untested = any(test.too_few_seeds for test in tests)
-        return say('{}.', untested(seeds) if is_untested else f'The tests used {seeds} seeds')
+        if any(test.too_few_seeds for test in tests):
+            return say('{}.', untested(seeds))
+        if bound := within(study.criterion, tests):
+            verb = 'difference is' if len(tests) == 1 else 'differences are'
+            return say('The {} {} (95 % CI, {} seeds).', verb, bound, seeds)
+        return say('The tests used {} seeds.', seeds)
     other = 'other ' * any(_significance_note(test) for test in tests)
     verb = 'difference is' if significant == 1 else 'differences are'
     return say('The {}{} significant ({} seeds).', other, verb, seeds)
@@ -214,8 +219,8 @@ def baseline_condition(study: Study) -> Answer | None:
         values = design.at(reference), design.label(end)
         sentences.append(say('From {} to {}, {} {}.', *values, metric, text))
         described += shown
-    other = sentences[1] if sentences[1:] else _certainty(described)
-    return Answer(sentences[0], other, _comparisons(study, [*described, *pairs]))
+    other = sentences[1] if sentences[1:] else _certainty(study, described)
+    return Answer(sentences[0], other, _comparisons(study, [*described, *pairs]), len(described))
 
 
 def _change(study: Study, pair: _Pair) -> Markup:

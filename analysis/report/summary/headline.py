@@ -11,9 +11,10 @@ from analysis.measures import Criterion
 from analysis.report.phrases import bold, capital, message, say
 from analysis.report.sections.privacy import epsilon_sentence, sweeps_epsilon
 from analysis.report.study import Study
-from analysis.report.summary import caveats
+from analysis.report.summary import budgets
 from analysis.report.summary.comparison import baseline_condition, baseline_variant
 from analysis.report.summary.outcomes import Answer
+from analysis.report.summary.premises import main_caveat
 from analysis.report.summary.ranking import ranking, trend, winners
 from analysis.report.tables.speedup import scaling_sentence
 
@@ -25,7 +26,8 @@ def headline(study: Study, *, extra: Sequence[Markup] = ()) -> list[Markup]:
     """
     answer = answer_of(study)
     second = next(filter(None, _second_sentences(study, answer, extra)), Markup(''))
-    return [capital(sentence) for sentence in (answer.result, second) if sentence]
+    first = budgets.at_equal_time(study, answer.comparisons) or answer.result
+    return [capital(sentence) for sentence in (first, second) if sentence]
 
 
 def answer_of(study: Study) -> Answer:
@@ -36,7 +38,7 @@ def answer_of(study: Study) -> Answer:
     if not sweeps_epsilon(study):
         return answer
     other = answer.result if len(study.design.variants) > 1 else Markup('')
-    return Answer(epsilon_sentence(study), other, answer.comparisons)
+    return Answer(epsilon_sentence(study), other, answer.comparisons, answer.stated)
 
 
 def _without_baseline(study: Study) -> Answer:
@@ -69,16 +71,10 @@ def _why_unranked(study: Study) -> Markup:
 def _second_sentences(study: Study, answer: Answer, extra: Sequence[Markup]) -> Iterator[Markup]:
     """Yield the candidates for the second sentence, most important first. Some are ''."""
     comparisons = answer.comparisons
-    yield caveats.stopped_early(study, comparisons)
-    yield caveats.coarse_evaluation(comparisons)
-    yield from caveats.reversals(study, comparisons)
-    if any(map(study.criterion.arrived, study.groups)):
-        yield caveats.failures(study)
-    yield from caveats.unequal_budgets(study, comparisons[:1])
-    yield caveats.unequal_rounds(study, comparisons[:1])
+    yield main_caveat(study, answer)
     yield from extra
     yield scaling_sentence(study)
-    yield caveats.cost_without_lead(study, comparisons)
+    yield budgets.cheaper_in_tie(study, comparisons)
     if len(comparisons) < 2:
         yield _worst_node(study)
     yield answer.other

@@ -13,21 +13,15 @@ from markupsafe import Markup
 from analysis.groups import Group, plain
 from analysis.load import Run
 from analysis.measures import Criterion, even
-from analysis.metrics.clients import deltas
 from analysis.metrics.curves import curve, has_diverged
 from analysis.metrics.robustness import attacks, configured_f, corrupt_inputs, promises
 from analysis.naming import name_values, noun_of
 from analysis.report.figures.main_figure import CURVES
 from analysis.report.phrases import bold, capital, clauses_of, message, say, series, shortlist
 from analysis.report.study import Study, WorstCase
-from analysis.report.summary.caveats import (
-    coarse_evaluation,
-    reversals,
-    unequal_budgets,
-    unequal_rounds,
-)
 from analysis.report.summary.headline import answer_of, headline
 from analysis.report.summary.outcomes import where_all
+from analysis.report.summary.premises import failed_premises
 from analysis.report.summary.transport import transport_notes
 from analysis.revisions import mixed_versions_warning
 from analysis.statistics import SAME, estimate
@@ -39,6 +33,9 @@ from simulator.results.measures import is_attack_key
 
 MAX_ITEMS: Final = 6
 """Number of variants or rules that a note lists by name."""
+
+MAX_FAILURES: Final = 3
+"""Number of failures of one premise that a note describes."""
 
 UNCHANGED: Final = 0.001
 """Largest change of accuracy during training that counts as none."""
@@ -71,7 +68,7 @@ def notes(study: Study) -> list[Markup]:
     """Return a study's caveats, followed by the warnings that its runs recorded."""
     caveats = [note for check in NOTES if (note := check(study)) is not None]
     transport = transport_notes(study, lambda groups: _variant_names(study, groups))
-    return [*caveats, *transport, *_warnings(study)]
+    return [*_premise_notes(study), *caveats, *transport, *_warnings(study)]
 
 
 def _warnings(study: Study) -> list[Markup]:
@@ -236,23 +233,20 @@ def _learned_nothing(study: Study) -> Markup | None:
     return say('{}.', shortlist(parts, MAX_ITEMS)) if parts else None
 
 
-def _budgets(study: Study) -> Markup | None:
-    """Return the caveats on budgets and target checks for which the headline has no room."""
+def _premise_notes(study: Study) -> list[Markup]:
+    """Return one note per failed premise, with the failures that the headline has no room for."""
     study = study.worst_case or study
-    comparisons = answer_of(study).comparisons
-    coarse = [pair for pair in comparisons if pair.test.limit == 'evaluation']
-    sentences = [*reversals(study, comparisons)] or [*unequal_budgets(study, comparisons)]
-    sentences.append(unequal_rounds(study, comparisons))
     shown = headline(study)
-    unstated = [capital(s) for s in sentences if s and capital(s) not in shown][:MAX_ITEMS]
-    if coarse and coarse[0] is not comparisons[0]:
-        unstated.append(coarse_evaluation(coarse))
-    return Markup(' ').join(unstated) or None
+    unstated = [
+        [sentence for sentence in map(capital, failures) if sentence not in shown]
+        for failures in failed_premises(study, answer_of(study))
+    ]
+    return [Markup(' ').join(sentences[:MAX_FAILURES]) for sentences in unstated if sentences]
 
 
 def _unequal_samples(study: Study) -> Markup | None:
     """Warn if the compared variants processed different numbers of samples."""
-    by, cases = study.criterion.by, _compared_groups(study)
+    by, cases = study.criterion.by, study.cases
     if by == 'time_per_round' and not all(map(even, cases)):
         return message(
             'The variants process different numbers of samples per round. To compare equal work, '
@@ -268,22 +262,11 @@ def _unequal_samples(study: Study) -> Markup | None:
     return say('The models were trained on different numbers of samples ({}{}).', span, where)
 
 
-def _compared_groups(study: Study) -> list[list[Group]]:
-    """Return the groups that the report compares directly, as one list per condition.
-
-    All groups form a single list if there is a baseline condition or only one variant.
-    """
-    design = study.design
-    if design.reference is not None or len(design.variants) == 1:
-        return [design.groups]
-    return [design.under(place) for place in range(len(design.conditions))]
-
-
 def _incomparable(study: Study) -> Markup | None:
     check_data = not study.design.axis  # a sweep over a number may vary the data on purpose
     reason = '' if study.unlike else study.criterion.unlike(study.groups, check_data=check_data)
     template = '{} is not comparable between conditions because {}.'
-    return say(template, study.criterion.heading, reason) if reason else None
+    return say(template, study.criterion.heading, message(reason)) if reason else None
 
 
 def _metric_missing(study: Study) -> Markup | None:
@@ -314,12 +297,6 @@ def _keeps_earlier_model(run: Run) -> bool:
     validation = (run.scenario.get('learning') or {}).get('validation') or {}
     best, last = run.summary.get('best_round'), run.summary.get('rounds')
     return validation.get('keep') == 'best' and best is not None and best != last
-
-
-def _unequal_deltas(study: Study) -> Markup | None:
-    values = [f'{delta:g}' for delta in deltas(study.groups)]
-    template = 'The epsilons are not directly comparable, because their deltas differ ({}).'
-    return say(template, series(values)) if len(values) > 1 else None
 
 
 def _note_tuning(study: Study) -> Markup | None:
@@ -413,12 +390,10 @@ NOTES: Final[tuple[Callable[[Study], Markup | None], ...]] = (
     _learned_nothing,
     _tolerance_exceeded,
     _f_too_small,
-    _budgets,
     _unequal_samples,
     _incomparable,
     _metric_missing,
     _earlier_checkpoint,
-    _unequal_deltas,
     _default_f,
     _note_tuning,
     _unstable_tuning,

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Sequence
+from decimal import ROUND_UP, Context
 from typing import NamedTuple
 
 import numpy as np
@@ -16,7 +17,7 @@ from analysis.report.phrases import MAX_NAMES, bold, say, series
 from analysis.report.study import Study
 from analysis.significance import Evidence
 from analysis.statistics import SEEDS
-from analysis.text import count, quantity
+from analysis.text import count, number, quantity
 
 
 class Comparison(NamedTuple):
@@ -30,12 +31,24 @@ class Comparison(NamedTuple):
 class Answer(NamedTuple):
     """The sentences of a headline before its caveat is chosen, and the tests behind them.
 
-    `result` answers the question. `other` gives the largest other effect, and may be ''.
+    `result` answers the question. `other` gives the largest other effect, and may be ''. `stated`
+    is the number of leading `comparisons` that `result` gives.
     """
 
     result: Markup
     other: Markup = Markup('')
     comparisons: Sequence[Comparison] = ()
+    stated: int = 1
+
+
+def leads(comparisons: Sequence[Comparison]) -> list[tuple[Group, Group]]:
+    """Return the pairs (ahead, behind) that a report separates, by a test or by their means."""
+    pairs = [
+        (ahead, behind)
+        for ahead, behind, test in comparisons
+        if test.significant or (test.too_few_seeds and not test.contrast.equal and not test.limit)
+    ]
+    return [*dict.fromkeys(pairs)]
 
 
 def compare_groups(criterion: Criterion, first: Group, second: Group, test: Evidence) -> Comparison:
@@ -107,6 +120,45 @@ def subject(design: Design, variant: int) -> Markup:
     if name.lower().partition(' ')[0] in ('no', 'none', 'nobody', 'nothing'):
         return say('the variant {}', bold(name))  # so that the name does not negate its sentence
     return bold(name) if name else Markup('training')
+
+
+def name_and_place(study: Study, group: Group) -> tuple[Markup, str]:
+    """Return the `subject` of a group's variant, and ' at ...' for its conditions."""
+    return subject(study.design, group.index), where_group(study, group)
+
+
+def name_beside(study: Study, group: Group, other: Group) -> Markup:
+    """Name a group by its variant, or by its condition if *other* is the same variant."""
+    if group.index != other.index:
+        return variant_name(study, group)
+    name, where = name_and_place(study, group)
+    return name + where
+
+
+def within(criterion: Criterion, tests: Sequence[Evidence]) -> str:
+    """Bound the differences of a tie by their confidence intervals, as in `within 0.6 points`.
+
+    Returns '' if an interval is missing.
+    """
+    contrasts = [test.contrast for test in tests]
+    ends = np.array([(contrast.low, contrast.high) for contrast in contrasts])
+    if not np.isfinite(ends).all() or len({contrast.relative for contrast in contrasts}) != 1:
+        return ''
+    if not contrasts[0].relative:
+        bound = _round_up(float(np.abs(ends).max()))
+        is_share = criterion.measure.kind == 'share'
+        return f'within {count(number(100 * bound), "points") if is_share else number(bound)}'
+    if ends.min() <= 0:
+        return ''
+    ratio = float(max(ends.max(), 1 / ends.min()))
+    if ratio >= 2:
+        return f'within a factor of {number(_round_up(ratio))}'
+    return f'within {number(100 * _round_up(ratio - 1))} %'
+
+
+def _round_up(value: float) -> float:
+    """Round up to two significant digits, so that a bound still holds."""
+    return float(Context(prec=2, rounding=ROUND_UP).create_decimal(f'{value:.9g}'))
 
 
 def with_verb(criterion: Criterion, group: Group) -> str:

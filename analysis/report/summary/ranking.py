@@ -3,17 +3,17 @@
 from __future__ import annotations
 
 from collections.abc import Callable, Sequence
+from functools import partial
 from math import exp
 from typing import Final
 
 from markupsafe import Markup
 
-from analysis.budget import is_final_value
 from analysis.groups import Group
 from analysis.measures import Criterion
 from analysis.report.phrases import bold, format_test, say, series, shortlist
 from analysis.report.study import Study
-from analysis.report.summary.caveats import reversals
+from analysis.report.summary.budgets import reversals
 from analysis.report.summary.outcomes import (
     Answer,
     Comparison,
@@ -26,8 +26,9 @@ from analysis.report.summary.outcomes import (
     where_again,
     where_all,
     where_group,
+    within,
 )
-from analysis.significance import MAX_SEEDS
+from analysis.significance import Evidence
 from analysis.text import number, quantity, share, times
 from analysis.verdict import Verdict, evaluate, verdicts
 
@@ -58,7 +59,7 @@ def ranking(study: Study, groups: Sequence[Group]) -> Answer:
     other = Markup('')
     if others and criterion.format_mean(others[-1]) != criterion.format_mean(first):
         last = others[-1]
-        other = say('The largest gap was to {}, with {}.', bold(last), criterion.format_mean(last))
+        other = say('{} came last, at {}.', bold(last), criterion.format_mean(last))
     comparisons = sorted(_comparisons(verdict), key=lambda pair: pair.behind is not rival)
     return Answer(result + '.', other, comparisons)
 
@@ -129,13 +130,19 @@ def _no_winner(criterion: Criterion, verdict: Verdict, rival: Group, budget: str
     if verdict.contested:
         template = '{} had the better mean {}, but {} did better in the paired test'
         return say(template, name, metric, _with_value(criterion, verdict.contested[0]))
-    needed = verdict.seeds_needed
-    amount = f'about {needed}' if needed else f'more than {MAX_SEEDS}'
-    seeds = f'{test.contrast.seeds} seeds; a winner would take {amount}'
     # a rival that is significantly behind by itself is not so after the correction for all pairs
     rival = next((g for g in verdict.level[1:] if not verdict.tests[g].significant), rival)
-    template = '{} was not significantly ahead of {} in {} ({})'
-    return say(template, name, _with_value(criterion, rival), metric, seeds)
+    template = '{} was not significantly ahead of {} in {}{}'
+    interval = _tie_interval(criterion, [verdict.tests[rival]], 'the two are')
+    return say(template, name, _with_value(criterion, rival), metric, interval)
+
+
+def _tie_interval(criterion: Criterion, tests: Sequence[Evidence], subject: str) -> str:
+    """Return a clause such as `: the two are within 0.6 points (95 % CI, 5 seeds)`."""
+    seeds = min(test.contrast.seeds for test in tests)
+    if bound := within(criterion, tests):
+        return f': {subject} {bound} (95 % CI, {seeds} seeds)'
+    return f' ({seeds} seeds)'
 
 
 def _with_value(criterion: Criterion, group: Group) -> Markup:
@@ -175,8 +182,12 @@ def winners(study: Study) -> Answer:
     if is_untested:
         result += f'; {untested(seeds)}'
     elif any(test.contrast.drawn for test in tests):
-        result += f' ({seeds} seeds)'
-    return Answer(result + '.', _largest_gap(study, comparisons), [*leads, *comparisons])
+        closest = [verdict.tests[verdict.order[1]] for verdict in by_place.values()]
+        result += (
+            f' ({seeds} seeds)' if won else _tie_interval(criterion, closest, 'the best two are')
+        )
+    other = _largest_gap(study, comparisons)
+    return Answer(result + '.', other, [*leads, *comparisons], max(1, len(leads)))
 
 
 def _has_best_mean(criterion: Criterion, verdict: Verdict) -> bool:
@@ -254,27 +265,38 @@ def trend(study: Study) -> Answer:
                 'The {} is undecided between {} and {}.', criterion.superlative, leader, rival
             )
             return Answer(result, comparisons=undecided)
-        ends = [value(g, lambda place: where_again(design, place)) for g in (first, last)]
+        ends = [value(g, partial(where_again, design)) for g in (first, last)]
         optimum = criterion.measure.best, design.where(places[best]), criterion.format_mean(best)
         result = say('{} was {} {}: {}, versus {}.', metric, *optimum, series(ends))
         return Answer(result, _optimum_certainty(study, verdict, places), _comparisons(verdict))
     test = criterion.test(last, first)
-    qualifier = ''
-    if is_ranked and test.limit:
-        qualifier = '; the change is undecided'
-    elif is_ranked and test.too_few_seeds:
-        qualifier = f'; {untested(test.contrast.seeds)}'
-    elif is_ranked and test.contrast.drawn and not test.contrast.equal:
-        qualifier = '' if test.significant else '; the change is not significant'
-        qualifier += format_test(test)
-    result = say('{} went from {} to {}{}.', metric, value(first), value(last), qualifier)
-    is_inside = is_ranked and worst not in (first, last)
-    other = say('In between, it was {}.', value(worst)) if is_inside else Markup('')
+    qualifier = _change_certainty(test) if is_ranked else ''
+    ends = [value(first), value(last)]
+    if is_ranked and not undecided and (test.significant or test.too_few_seeds):
+        end = criterion.ranked([first, last])[0]
+        metric += f' was {criterion.measure.best} {design.where(places[end])}: it'
+        ends = [value(g, partial(where_again, design)) for g in (first, last)]
+    result = say('{} went from {} to {}{}.', metric, *ends, qualifier)
+    other = Markup('')
+    if is_ranked and worst not in (first, last):
+        other = say('In between, it was {}.', value(worst))
+    elif is_ranked and test.significant and len(verdict.level) > 1:
+        other = _optimum_certainty(study, verdict, places)
     leads = reversed(_comparisons(verdict))  # the largest first
     reversed_leads = [pair for pair in leads if any(reversals(study, [pair]))]
-    has_caveat = is_ranked and (test.limit or is_final_value(criterion))
-    change = [compare_groups(criterion, last, first, test)] if has_caveat else []
-    return Answer(result, other, [*stopped, *reversed_leads, *change])
+    change = [compare_groups(criterion, last, first, test)] if is_ranked else []
+    return Answer(result, other, [*change, *stopped, *reversed_leads])
+
+
+def _change_certainty(test: Evidence) -> str:
+    """Return the clause that ends a sentence about the change from one end of a sweep."""
+    if test.limit:
+        return '; the change is undecided'
+    if test.too_few_seeds:
+        return f'; {untested(test.contrast.seeds)}'
+    if not test.contrast.drawn or test.contrast.equal:
+        return ''
+    return ('' if test.significant else '; the change is not significant') + format_test(test)
 
 
 def _undecided(criterion: Criterion, best: Group, groups: Sequence[Group]) -> list[Comparison]:

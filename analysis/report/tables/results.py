@@ -248,20 +248,16 @@ def crossings(study: Study) -> list[Table]:
         'for all pairs and values.'
     )
     if any(not np.isnan(c.at) for pair_crossings in by_pair.values() for c in pair_crossings):
-        note += ' A single position is interpolated between the values that were run.'
-    head = ['ahead', f'crossing ({design.axis})', '95 % CI']
+        note += ' An estimate is interpolated; to improve it, add values between the two.'
+    head = ['ahead', f'crossing ({design.axis})', 'estimate']
     title = f'Pairwise comparisons by {design.axis}'
     return [Table(title, 'pair', head, rows, note * any(by_pair.values()))] if rows else []
 
 
 def _position(design: Design, crossing: Crossing) -> tuple[str, str]:
-    """Format the position of a crossing and its confidence interval."""
-    if np.isnan(crossing.at):
-        return design.between(crossing.low, crossing.high), '–'
-    if np.isnan(crossing.low):
-        return design.written(crossing.at), '–'
-    interval = f'{design.written(crossing.low)} to {design.written(crossing.high)}'
-    return design.written(crossing.at), interval
+    """Format the values between which the lead changes, and the estimate of the crossing."""
+    estimated = '–' if np.isnan(crossing.at) else f'about {design.written(crossing.at)}'
+    return design.between(crossing.low, crossing.high), estimated
 
 
 def _without_crossing(

@@ -10,14 +10,14 @@ from typing import NamedTuple
 from pydantic import ValidationError
 
 from simulator.diagnostics.errors import Problem, ScenarioError, as_sentence
-from simulator.diagnostics.notices import collect_warnings
+from simulator.diagnostics.notices import collect_warnings, warn
 from simulator.scenario.completion import Completed, complete_scenario
 from simulator.scenario.document import Node
 from simulator.scenario.inputs import RUNS, resolve_paths
 from simulator.scenario.reading.comparison import misfits, read_comparison
 from simulator.scenario.reading.hints import preferred_path, with_suggestions, written_path
 from simulator.scenario.reading.key_scope import applies_to, replaced_component
-from simulator.scenario.reading.merge import drop_null_keys, merge, nest_node
+from simulator.scenario.reading.merge import drop_null_keys, merge, nest_node, overwrites
 from simulator.scenario.reading.tuning import read_tuning
 from simulator.scenario.reading.vary import MAX_RUNS, Cell, read_grid, read_variants
 from simulator.scenario.schema import Scenario, ScenarioFile
@@ -305,7 +305,20 @@ class _Expansion:
         """Build the `RunSpec` for one run, or record its errors and return None."""
         with collect_warnings() as warnings:
             spec = self._checked_spec(name, cell, tree, tuned)
+            self._warn_of_overwritten_settings(name, cell)
         return None if spec is None else replace(spec, warnings=tuple(warnings))
+
+    def _warn_of_overwritten_settings(self, name: str, cell: Cell) -> None:
+        """Warn about each varied key that replaces a value which the variant sets."""
+        own = standardize_names(self._variants[name], SHAPE).plain()
+        for key, node in cell.items():
+            varied = standardize_names(nest_node(split_key(key), node, node.mark), SHAPE).plain()
+            if overwrites(own, varied):
+                warn(
+                    f'`vary` overwrites `{key}`, so the value that the variant {name!r} gives it '
+                    'has no effect. Remove the key from the variant or from `vary`.',
+                    kind='no_effect',
+                )
 
     def _checked_spec(self, name: str, cell: Cell, tree: Node, tuned: list[str]) -> RunSpec | None:
         try:

@@ -60,6 +60,24 @@ def _merge(base: Node, over: Node, shape: Shape) -> Node:
     return replace(base, value=joined)
 
 
+def overwrites(base: Any, over: Any) -> bool:
+    """Return whether merging the plain data *over* into *base* would replace one of its values.
+
+    Examples
+    --------
+    >>> overwrites({'lr': 0.1}, {'lr': 0.2}), overwrites({'lr': 0.1}, {'momentum': 0.9})
+    (True, False)
+    >>> overwrites('krum', {'krum': {'f': 2}}), overwrites('krum', 'median')
+    (False, True)
+    """
+    if isinstance(base, dict) and isinstance(over, dict):
+        return any(overwrites(base[key], over[key]) for key in base.keys() & over.keys())
+    if isinstance(base, dict) or isinstance(over, dict):  # a name is short for `{name: {}}`
+        name, options = (over, base) if isinstance(base, dict) else (base, over)
+        return base is not None and len(options) == 1 and name not in [*options]
+    return base is not None and bool(base != over)
+
+
 def _without_implied_options(node: Node) -> Node:
     if not isinstance(node.value, dict):
         return node

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Collection, Iterator, Mapping
+from collections.abc import Set as AbstractSet
 
 from simulator.diagnostics.messages import Diagnostic
 from simulator.training.options import Settings
@@ -30,6 +31,7 @@ def stall_causes(
         )
         return
     if not silent:
+        yield from _crash_remedy(settings, roster, down, workers)
         return
     listed = ', '.join(map(str, sorted(silent)[:MAX_DEVICES_SHOWN]))
     if len(silent) > MAX_DEVICES_SHOWN:
@@ -44,6 +46,21 @@ def stall_causes(
         )
     else:
         yield f'{withholding}. {settings.if_withheld}'.rstrip()
+
+
+def _crash_remedy(
+    settings: Settings, roster: Roster, down: Collection[int], workers: AbstractSet[int]
+) -> Iterator[str]:
+    """Yield the setting with which the other workers would not wait for one that is down."""
+    if settings.timeout is not None or settings.federated:
+        return
+    if roster.missing:
+        yield (
+            'The workers wait for one that crashed and does not return. Set the `timeout` of the '
+            'training algorithm, as in `timeout: 1 s`, to continue without it.'
+        )
+    elif down and workers.issuperset(down) and settings.if_withheld:
+        yield f'A worker is down and does not return. {settings.if_withheld}'
 
 
 def stall_report(

@@ -1,10 +1,12 @@
 """The verdict of a generated comparison survives changes that must not affect it.
 
+An unfair comparison gets its caveat, and a fair one gets none.
 Set `BOSPHORUS_TEST_SEED` to generate other comparisons.
 """
 
 import os
 import random
+import re
 from dataclasses import replace
 from math import inf
 
@@ -17,6 +19,8 @@ from analysis.metrics import curve
 from analysis.report.study import Study
 from analysis.report.summary.headline import answer_of, headline
 from analysis.report.summary.notes import notes
+from analysis.report.summary.premises import failed_premises, main_caveat
+from bosphorus.plugin import RuleProperties
 
 pytestmark = pytest.mark.filterwarnings('ignore::bosphorus.BosphorusWarning')
 
@@ -193,3 +197,157 @@ def test_a_verdict_survives_longer_runs_finer_evaluation_and_renaming(number, tm
     else:
         check_finer_evaluation(scenario, study, tmp_path / 'fine')
     check_renamed_copies(scenario, study, tmp_path / 'renamed')
+
+
+def free_median(vectors):
+    """Take the median of each coordinate."""
+    return np.median(vectors, axis=0)
+
+
+@RuleProperties(flops=lambda n, d: 100.0 * n * d)
+def costly_median(vectors):
+    """Take the median of each coordinate."""
+    return np.median(vectors, axis=0)
+
+
+def server(**options):
+    return {'training': {'parameter_server': options}}
+
+
+def link(megabits):
+    return {'cluster': {'link': {'bandwidth': f'{megabits} Mb/s'}}}
+
+
+def pair(first, second, **sections):
+    return {'variants': {'first': first, 'second': second}, **sections}
+
+
+def late_attack(rounds, **options):
+    attackers = {'count': 2, 'attack': {'sign_flip': {'factor': 10}}, 'from': f'{rounds} rounds'}
+    return {'adversary': {'workers': attackers | options}}
+
+
+def pause(at):
+    faults = [{'device_down': {'devices': 1, 'at': f'{at} s', 'until': f'{at + 0.001} s'}}]
+    return {'cluster': {'faults': faults}}
+
+
+def private(noise, **options):
+    return {'training': {'fedavg': {'privacy': {'clip': 0.5, 'noise_multiplier': noise}} | options}}
+
+
+def premise_cases(workers, lr):
+    """Return by premise: the expected caveat, an unfair comparison, and a similar fair one."""
+    slow = link(5)
+    top_k = server(compression=[{'top_k': {'k': 1}}])
+    by_time = {'compare': {'by': 'simulated_seconds'}}
+    fixed = {'stop': {'rounds': 40}}
+    watched = fixed | {'evaluate': {'target': 0.6}}
+    small_steps = {'learning': {'optimizer': {'sgd': {'lr': lr / workers}}}}
+    batches = [{'learning': {'batch_size': size}} for size in (8, 64)]
+    clients = [{'training': {'fedavg': {'clients_per_round': n}}} for n in (workers, 1)]
+    return {
+        'a limit ended some runs': (
+            'First never reached a test accuracy of 0.6',
+            pair(top_k, {}, stop={'rounds': 15, 'accuracy': 0.6}, **by_time),
+            pair({}, slow, **by_time),
+        ),
+        'the ranked value ended the runs': (
+            'Set compare.by: time_to_target',
+            pair({}, slow, compare={'by': 'final_accuracy'}),
+            pair({}, slow, compare={'by': 'time_to_target'}),
+        ),
+        'a setting is inert': (
+            'cluster.retransmit.attempts had no effect: first and second',
+            pair({}, {'cluster': {'retransmit': {'attempts': 3}}}),
+            pair({}, slow),
+        ),
+        'a swept value is inert': (
+            'cluster.retransmit.attempts had no effect: 3 and 4',
+            pair({}, slow, vary={'cluster.retransmit.attempts': [3, 4]}),
+            pair({}, slow, vary={'learning.batch_size': [16, 32]}),
+        ),
+        'vary overwrites the variants': (
+            'vary overwrites their learning.batch_size',
+            pair(*batches, vary={'learning.batch_size': [16]}),
+            pair(*batches, vary={'cluster.link.latency': ['1 us']}),
+        ),
+        'a fault is late': (
+            'The outage at 100 s never happened in first',
+            pair(pause(100), slow),
+            pair(pause(0.001), slow),
+        ),
+        'an attack is late': (
+            'The attack after round 900 never happened in first',
+            pair(late_attack(900), slow),
+            pair(late_attack(1, attack='zero'), slow),
+        ),
+        'the winner collapses': (
+            'However, first (ended at chance|fell back|later diverged)',
+            pair(late_attack(25), slow, **watched),
+            pair({}, slow, **watched),
+        ),
+        'the cheapest run learns little': (
+            'However, first ended at an accuracy of',
+            pair(top_k, {}, stop={'rounds': 15}, **by_time),
+            pair({}, slow, stop={'rounds': 15}, **by_time),
+        ),
+        'a rule is free': (
+            'The cost of free_median is not counted',
+            pair(server(aggregation=free_median), server(aggregation='median') | slow),
+            pair(server(aggregation=costly_median), server(aggregation='median') | slow),
+        ),
+        'the steps are larger': (
+            f'First takes {workers} full steps per round.*search: ',
+            pair(server(sync='asp') | small_steps, small_steps | slow),
+            pair(server(sync='asp') | small_steps, slow),
+        ),
+        'the lead is small': (
+            'The lead of first over second is close',
+            pair({}, link(49), compare={'by': 'time_per_round'}),
+            pair({}, link(25), compare={'by': 'time_per_round'}),
+        ),
+        'privacy budgets differ': (
+            'First spent .* times the privacy budget',
+            pair(private(0.3), private(8), stop={'rounds': 3}),
+            pair(private(0.3), private(0.3) | small_steps, stop={'rounds': 3}),
+        ),
+        'rounds differ in size': (
+            'The rounds differ in size',
+            pair(clients[0], clients[1], stop={'rounds': 4}),
+            pair(clients[0], clients[0] | small_steps, stop={'rounds': 4}),
+        ),
+    }
+
+
+def simulate_pair(sections, workers, lr, out):
+    scenario = {
+        'stop': {'rounds': 400, 'accuracy': 0.6},
+        'cluster': {
+            'topology': {'star': {'workers': workers, 'servers': 1}},
+            'link': {'bandwidth': '50 Mb/s'},
+            'device': {'speed': '1 Gflop/s'},
+        },
+        'learning': {'data': 'digits', 'model': 'linear', 'optimizer': {'sgd': {'lr': lr}}},
+        'training': 'parameter_server',
+        'record': dict.fromkeys(['messages', 'spans', 'quorums', 'routes', 'links'], False),
+    } | sections
+    scenario['vary'] = sections.get('vary', {}) | {'seed': [1, 2, 3, 4, 5]}
+    return simulate(scenario, out)
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize('premise', premise_cases(1, 1.0))
+def test_only_the_unfair_comparison_gets_a_caveat(premise, tmp_path):
+    rng = random.Random(f'{SEED} {premise}')
+    workers, lr = rng.choice([5, 6, 7]), rng.choice([0.5, 0.6])
+    expected, unfair, fair = premise_cases(workers, lr)[premise]
+
+    study = simulate_pair(unfair, workers, lr, tmp_path / 'unfair')
+    sentences = [sentence.striptags() for sentence in headline(study)]
+    assert re.search(expected, sentences[1])
+    assert len(re.findall(r'[^\s%]+', ' '.join(sentences))) <= 55
+
+    study = simulate_pair(fair, workers, lr, tmp_path / 'fair')
+    assert not main_caveat(study, answer_of(study))
+    assert not any(failed_premises(study, answer_of(study)))

@@ -6,14 +6,21 @@ from pathlib import Path
 
 import numpy as np
 import pytest
+from matplotlib.figure import Figure
+from ruamel.yaml import YAML
 
 import bosphorus
 from analysis.compare import compare
+from analysis.figures import learning
+from analysis.figures.marks import metadata
 from analysis.load import load
-from analysis.report.render.page import brief
+from analysis.report.figures.details import details
+from analysis.report.render.page import brief, content, render
 from analysis.report.study import Study
 from analysis.report.summary.notes import notes
+from analysis.report.tables.results import crossings
 from analysis.verdict import evaluate, verdicts
+from simulator.scenario import load as load_scenario
 
 pytestmark = pytest.mark.filterwarnings('ignore::bosphorus.BosphorusWarning')
 
@@ -176,3 +183,129 @@ def test_a_trend_within_the_bounds_is_undecided(tmp_path):
     )
     assert 'undecided' in text
     assert 'between two evaluations' in text
+
+
+@pytest.mark.slow
+def test_a_total_is_not_ranked_if_a_variant_missed_the_target(simulate):
+    case = 'missed_target_wins_by_total'
+    for by in ('simulated_seconds', 'bytes_sent'):
+        study = simulate(case, f'compare.by={by}')
+        assert winner(study) is None
+        assert 'Top-k never reached a test accuracy of 0.9' in text_of(study)
+
+
+@pytest.mark.slow
+def test_larger_steps_get_a_caveat_unless_the_learning_rates_were_tuned_or_match(simulate):
+    case = 'async_wins_by_step_size'
+    study = simulate(case)
+    assert winner(study) == 'async'
+    assert 'Async takes 4 full steps per round' in text_of(study)
+    [search] = re.findall('search: (.*})', brief(study).text())  # on one line of the terminal
+    assert 'learning.optimizer.sgd.lr' in YAML(typ='safe').load(search)['over']
+    small = ['search.trials=2', 'search.rungs=1', 'search.seeds=1']
+    tuned = simulate(case, f'search={search}', *small)
+    assert 'full steps' not in text_of(tuned) + ' '.join(notes(tuned))
+    matched = simulate(case, 'variants.sync.learning.optimizer.sgd.lr=0.4')
+    assert winner(matched) is None
+    assert 'full steps' not in text_of(matched)
+
+
+def event_lines(study, x):
+    """Return the position and the variant of each line that marks an event."""
+    lines = learning(Figure().gca(), study.compared, x=x).lines
+    marks = [line for line in lines if metadata(line).get('tip', '').startswith('Start of')]
+    return [(line.get_xdata()[0], metadata(line).get('v')) for line in marks]
+
+
+@pytest.mark.slow
+def test_a_crash_is_marked_only_where_it_happened(simulate):
+    study = simulate('crash_after_the_winner_stopped')
+    assert winner(study) == 'ring gossip'
+    assert 'The crash at 20 ms never happened in ring gossip' in text_of(study)
+    assert event_lines(study, 'seconds') == [(pytest.approx(0.02), 0)]
+
+
+@pytest.mark.slow
+def test_a_winner_that_collapses_under_attack_is_reported_as_such(simulate):
+    study = simulate('winner_collapses_afterward')
+    assert winner(study) == 'mean'
+    assert 'mean ended at chance' in text_of(study)
+    assert 'attack after round 25 came after' in notes(study)[0]
+    assert event_lines(study, 'rounds') == [(25, None)]
+
+
+@pytest.mark.slow
+def test_a_winner_that_spent_more_privacy_gives_both_budgets(simulate):
+    study = simulate('winner_spent_more_privacy')
+    assert winner(study) == 'DP-FedProx'
+    assert '(ε = 27.4 versus 3)' in text_of(study)
+
+
+@pytest.mark.slow
+def test_a_crossing_is_given_between_the_values_that_were_run(simulate):
+    [table] = crossings(simulate('crossing_interval_misses'))
+    assert table.rows[0].cells[1].text == 'between 25 Gb/s and 400 Gb/s'
+    assert table.head[2] == 'estimate'
+
+
+@pytest.mark.parametrize(('batch_size', 'count'), [(16, 2), (4, 1)])
+def test_vary_warns_before_the_run_about_each_variant_that_it_overwrites(batch_size, count):
+    sets = [f'vary.learning.batch_size=[{batch_size}]', 'vary.learning.optimizer.sgd.lr=[0.2]']
+    specs = load_scenario(CASES / 'vary_overwrites_variants.yaml', sets=sets)
+    warnings = {warning for spec in specs for warning in spec.warnings}
+    assert sum('`vary` overwrites' in warning for warning in warnings) == count
+
+
+@pytest.mark.slow
+def test_rounds_of_different_size_are_compared_at_equal_time_first(tmp_path):
+    text = headline_with(
+        tmp_path,
+        stop={'rounds': 20},
+        cluster={
+            'topology': {'star': {'clients': 20, 'servers': 1}},
+            'device': {'speed': '1 Mflop/s'},
+            'stragglers': 'exponential',
+        },
+        variants={
+            'FedAvg': {'training': {'fedavg': {'clients_per_round': 10}}},
+            'FedBuff': {'training': {'fedbuff': {'buffer_size': 3, 'concurrency': 10}}},
+        },
+    )
+    assert re.match(r'After [\d.]+ s each, FedBuff was ahead of FedAvg.* after 20 rounds', text)
+
+
+def test_a_stalled_all_reduce_gives_its_remedy_once_and_in_the_report(tmp_path, capsys):
+    scenario = {
+        'stop': {'rounds': 3},
+        'cluster': {
+            'topology': {'star': {'workers': 3}},
+            'faults': [{'churn': {'devices': 1, 'at': '10 us'}}],
+        },
+        'learning': {'data': 'iris', 'model': 'linear', 'optimizer': 'sgd', 'batch_size': 4},
+        'training': 'all_reduce',
+        'variants': {'waits': {}, 'continues': {'training': {'all_reduce': {'timeout': '1 s'}}}},
+        'vary': {'seed': [1, 2]},
+    }
+    results = bosphorus.run(scenario, out=tmp_path)
+    assert len(results.failed) == 2
+    assert capsys.readouterr().err.count('as in `timeout: 1 s`') == 1
+    assert '<code>timeout: 1 s</code>' in brief(Study.of(load(list(results.folders)))).notice
+
+
+def test_a_report_on_collectives_has_no_bars_of_communication_alone(tmp_path):
+    scenario = {
+        'cluster': {'topology': {'star': {'workers': 4}}},
+        'training': {'collective': {'bytes': '1 MB'}},
+        'vary': {'training.collective.algorithm': ['ring', 'tree']},
+    }
+    results = bosphorus.run(scenario, out=tmp_path, progress=False)
+    sections = details(Study.of(load(list(results.folders))))
+    keys = {figure.key for figures in sections.values() for figure in figures}
+    assert 'links' in keys
+    assert not keys & {'path', 'activity'}
+
+
+@pytest.mark.slow
+def test_markdown_keeps_the_apostrophe_in_the_note_of_a_table(simulate, tmp_path):
+    study = simulate('winner_spent_more_privacy', 'vary.seed=[1]', 'stop.rounds=1')
+    assert "each client's label" in render(content(study), 'md', tmp_path / 'report.md')

@@ -263,7 +263,7 @@ def test_an_axis_accepts_units_as_people_type_them(make_study, key, values, phra
     figures |= {('tree', values[0]): [0.5], ('tree', values[1]): [2.0]}
     study = make_study(figures, vary=key, drawn=False)
     assert phrase in text_of(study)
-    assert crossings(study)[0].rows[0].cells[1].text == crossing
+    assert crossings(study)[0].rows[0].cells[2].text == f'about {crossing}'
 
 
 RULES = {'training.all_reduce.aggregation': ['geometric_median', {'bucketing': {'rule': 'median'}}]}

@@ -5,10 +5,12 @@ from __future__ import annotations
 import re
 
 import pytest
+from scipy import stats
 
 from analysis.report.render.page import brief
 from analysis.report.summary.headline import answer_of, headline
 from analysis.report.tables.results import answers
+from analysis.totals import totals
 
 FIVE = (0.98, 0.99, 1.0, 1.01, 1.02)
 LUCK = (1.3, 0.7, 1.1, 0.9, 1.0)
@@ -275,3 +277,29 @@ def test_a_baseline_that_never_arrives_is_not_given_as_the_result(make_study):
     figures = {'base': NEVER, 'mostly': [1.0, 1.1, 1.2, 1.3, None]}
     text = text_of(make_study(figures, compare={'by': 'time_to_target', 'baseline': 'base'}))
     assert text.startswith('No variant reached a test accuracy of 0.9 in every seed.')
+
+
+def test_a_tie_gives_the_bound_of_its_confidence_interval(make_study):
+    first, second = [0.90, 0.92, 0.91, 0.93, 0.89], [0.905, 0.91, 0.912, 0.925, 0.888]
+    interval = stats.ttest_rel(first, second).confidence_interval()
+    text = text_of(make_study({'ring': first, 'tree': second}, by='final_accuracy'))
+    bound = float(re.search(r'within ([\d.]+) points', text)[1])
+    assert 100 * interval.high <= bound < 100 * interval.high + 0.1
+    assert 'would take' not in text
+
+
+@pytest.mark.parametrize(('line', 'best'), [((3, 2, 1), 8), ((1, 2, 3), 2)])
+def test_a_monotone_sweep_names_its_best_value(make_study, line, best):
+    study = make_study(sweep((2, 4, 8), **{'': line}), vary=WORKERS)
+    assert f'was lowest at {best} workers' in text_of(study)
+
+
+def test_variants_that_are_named_like_numbers_keep_their_rows(make_study):
+    study = make_study({'10 %': FIVE, '18 %': times(2)})
+    assert [row.name for row in answers(study).rows] == ['10 %', '18 %']
+
+
+def test_swept_bandwidths_sort_by_value_and_keep_their_labels(make_study):
+    key, labels = 'cluster.link.bandwidth', ('1 Gb/s', '10 Mb/s', '100 Gb/s')
+    frame = totals(make_study(sweep(labels, ring=(2, 3, 1)), vary=key).runs)
+    assert frame.groupby(key).size().index.tolist() == ['10 Mb/s', '1 Gb/s', '100 Gb/s']

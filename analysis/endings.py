@@ -1,0 +1,82 @@
+"""Find the condition that ended a run, and whether runs that ended differently can be ranked."""
+
+from __future__ import annotations
+
+from collections.abc import Sequence
+from typing import Final
+
+from analysis.groups import Group
+from analysis.load import Run
+from analysis.metrics import curve
+from analysis.run_values import has_lost_model
+from simulator.results.measures import Target, target_of
+from simulator.units import Seconds, parse_quantity
+
+TOTALS: Final = frozenset({
+    'simulated_seconds', 'wall_seconds', 'rounds', 'epochs', 'samples', 'updates', 'messages',
+    'bytes_sent', 'busiest_link', 'bytes_up', 'bytes_down', 'used_updates', 'late_updates',
+    'lost_updates', 'failed_rounds', 'wasted_samples', 'epsilon',
+})  # fmt: skip
+"""Metrics that grow with the length of a run."""
+
+FINAL_VALUES: Final = ('_accuracy', '_loss', '_perplexity')
+"""The endings of the names of metrics that score the trained model."""
+
+LIMITS: Final = ('rounds', 'steps', 'epochs', 'time')
+TARGETS: Final = ('accuracy', 'loss')
+
+_SPENT: Final = {'rounds': 'rounds', 'epochs': 'epochs', 'time': 'simulated_seconds'}
+_FIXED_BY: Final = {
+    'final_accuracy': 'accuracy', 'worst_accuracy': 'accuracy', 'final_loss': 'loss',
+    'final_perplexity': 'loss', 'simulated_seconds': 'time', 'rounds': 'rounds',
+    'epochs': 'epochs', 'samples': 'epochs',
+}  # fmt: skip
+"""The key of `stop` that determines each metric in a run that it ends."""
+
+
+def stop_target(run: Run) -> Target | None:
+    """Return the accuracy or loss at which a run stops, or None if it has only limits."""
+    return target_of({'stop': run.scenario.get('stop')})
+
+
+def stop_limit(run: Run, key: str) -> float:
+    """Return one of the `LIMITS` in a run's `stop` as a number, or 0 if it is not set."""
+    limit = (run.scenario.get('stop') or {}).get(key) or 0
+    return parse_quantity(limit, Seconds) if key == 'time' and limit else float(limit)
+
+
+def ending(run: Run) -> str:
+    """Return the key of `stop` that ended a run.
+
+    The result is '' if the run diverged, and 'steps' for any limit that the summary cannot confirm.
+    """
+    stop = run.scenario.get('stop') or {}
+    if not stop or 'diverged' in run.summary or has_lost_model(run):
+        return ''
+    for key in TARGETS:
+        if (target := target_of({'stop': {key: stop.get(key)}})) and _has_met(run, target):
+            return key
+    for key, column in _SPENT.items():
+        if 0 < (1 - 1e-9) * stop_limit(run, key) <= (run.summary.get(column) or 0):
+            return key
+    return 'steps'
+
+
+def _has_met(run: Run, target: Target) -> bool:
+    # The summary may describe an earlier checkpoint than the one that stopped the run.
+    values = [run.summary.get(target.figure), *curve(run).get(target.figure, ())]
+    return any(target.is_met(value) for value in values if value is not None)
+
+
+def different_endings(by: str, groups: Sequence[Group]) -> str:
+    """Return why the way in which the runs ended rules out a ranking by the metric *by*, or ''."""
+    if len(groups) < 2 or not (by in TOTALS or by.endswith(FINAL_VALUES)):
+        return ''
+    endings = {ending(run) for group in groups for run in group.runs} - {''}
+    if endings.intersection(TARGETS) and endings.intersection(LIMITS):
+        return 'some runs stopped at the target and others at a limit'
+    if _FIXED_BY.get(by) in endings:
+        return f'it is the value that stopped the runs (`stop.{_FIXED_BY[by]}`)'
+    if by in TOTALS and 'time' in endings and len(endings) > 1:
+        return 'only some runs were cut off by `stop.time`'
+    return ''

@@ -1,0 +1,78 @@
+"""The faults and attacks that start during a run."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator, Mapping
+from typing import Any, Final, Literal, NamedTuple
+
+import numpy as np
+import pyarrow.compute as pc
+
+from analysis.load import Run
+from analysis.metrics.cache import once
+from analysis.text import quantity
+from simulator.diagnostics.errors import QuantityError
+from simulator.units import Seconds, parse_quantity
+
+_NOUNS: Final = {
+    'churn': 'crash', 'node_failures': 'crash', 'device_down': 'outage', 'link_down': 'link outage',
+    'slow_link': 'slowdown', 'slow_device': 'slowdown', 'partition': 'partition',
+}  # fmt: skip
+
+
+class Event(NamedTuple):
+    """The start of a fault or an attack, in simulated seconds or in completed rounds."""
+
+    noun: str
+    start: float
+    unit: Literal['seconds', 'rounds'] = 'seconds'
+
+    def __str__(self) -> str:
+        if self.unit == 'rounds':
+            return f'the {self.noun} after round {self.start:g}'
+        return f'the {self.noun} at {quantity(self.start, "seconds")}'
+
+
+def scheduled_events(run: Run) -> list[Event]:
+    """Return the faults and attacks whose start the scenario sets to a point after 0."""
+    events = [
+        Event(noun, _seconds(options['at'])) for noun, options in _faults(run) if options.get('at')
+    ]
+    by_role = run.manifest.get('byzantine')
+    for role in by_role.values() if isinstance(by_role, Mapping) else ():
+        starts = (role.get('from') or {}).items() if role.get('nodes') else ()
+        events += [Event('attack', start, unit) for unit, start in starts]
+    return [event for event in dict.fromkeys(events) if event.start > 0]
+
+
+@once
+def unscheduled_outages(run: Run) -> list[Event] | None:
+    """Return the outages of devices in a run whose faults are random or come from a trace.
+
+    The result is None if the run has no such fault, or did not record its spans.
+    """
+    nouns = [noun for noun, options in _faults(run) if _takes_devices_down(options)]
+    if not nouns or not run.rows('spans'):
+        return None
+    starts = run.table('spans', ['start_ns'], where=pc.field('activity') == 'down')['start_ns']
+    return [Event(nouns[0], start / 1e9) for start in np.unique(starts).tolist()]
+
+
+def _takes_devices_down(options: Mapping[str, Any]) -> bool:
+    is_repeated = options.get('up') and 'devices' in options and 'factor' not in options
+    return bool(is_repeated or options.get('trace') or options.get('mtbf'))
+
+
+def _faults(run: Run) -> Iterator[tuple[str, Mapping[str, Any]]]:
+    """Yield the noun and the options of each fault in a run's scenario."""
+    for fault in (run.scenario.get('cluster') or {}).get('faults') or ():
+        for name, options in fault.items() if isinstance(fault, Mapping) else ():
+            yield _NOUNS.get(name, 'fault'), options or {}
+
+
+def _seconds(time: object) -> float:
+    """Parse the option `at`, or return 0 if a custom fault gives it another meaning."""
+    try:
+        return parse_quantity(time, Seconds)
+    except QuantityError:
+        return 0.0

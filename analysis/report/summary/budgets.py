@@ -1,0 +1,256 @@
+"""The premises about budgets: runs that stopped too early, and variants that spent more."""
+
+from __future__ import annotations
+
+import shlex
+from collections.abc import Iterator, Sequence
+from math import inf
+from statistics import fmean
+from typing import Final
+
+from markupsafe import Markup
+
+from analysis.budget import (
+    UNEQUAL,
+    budget_ratios,
+    common_budget,
+    is_final_value,
+    lead_at_equal_time,
+    reversal_at_equal_time,
+    samples_per_round,
+)
+from analysis.endings import LIMITS, stop_limit
+from analysis.groups import Group
+from analysis.load import Run
+from analysis.measures import Criterion
+from analysis.report.phrases import message, say, series
+from analysis.report.study import Study
+from analysis.report.summary.outcomes import (
+    Comparison,
+    leads,
+    name_and_place,
+    name_beside,
+    stopped_after,
+    where_group,
+    with_verb,
+)
+from analysis.text import quantity, times
+
+LONGER: Final = 10
+"""Factor by which the suggested command raises the limits in `stop`."""
+
+_UNEQUAL_ROUNDS: Final = 1.5  # ratio of samples per round from which rounds differ in size
+_PER_ROUND: Final = ('rounds_to_target', 'time_per_round', 'rounds_per_second')
+
+
+def stopped_early(study: Study, comparisons: Sequence[Comparison]) -> Iterator[Markup]:
+    """Describe the first variant whose runs were stopped too early to decide a comparison."""
+    criterion = study.criterion
+    group = next(_stopped_groups(study, comparisons), None)
+    if group is None:
+        return
+    name, where = name_and_place(study, group)
+    template = '{} {}{}, but was stopped after {} and might still be ahead.'
+    if not any(pair.test.limit == 'stop' and _may_lead(study, pair, group) for pair in comparisons):
+        template = '{} {}{} within {}; longer runs might decide the comparison.'
+    yield say(template, name, with_verb(criterion, group), where, stopped_after(criterion, group))
+
+
+def _stopped_groups(study: Study, comparisons: Sequence[Comparison]) -> Iterator[Group]:
+    for pair in comparisons:
+        if pair.test.limit == 'stop':
+            yield from (g for g in (pair.behind, pair.ahead) if _stopped_runs(study, g))
+
+
+def _stopped_runs(study: Study, group: Group) -> list[Run]:
+    """Return the runs that missed the target without diverging."""
+    bounds = map(study.criterion.bounds, group.runs)
+    return [run for run, (low, high) in zip(group.runs, bounds, strict=True) if low < high == inf]
+
+
+def _may_lead(study: Study, pair: Comparison, group: Group) -> bool:
+    """Return whether *group* has spent less on average than its rival in *pair* needed."""
+    if group is not pair.behind:
+        return False
+    spent = fmean(low for low, _ in study.criterion.seed_bounds(group).values())
+    return spent < study.criterion.mean(pair.ahead) < inf
+
+
+def extension_notice(settings: Sequence[str]) -> Markup:
+    """Return the advice to repeat a command with the `extension_settings`, if there are any."""
+    if not settings:
+        return Markup('')
+    options = shlex.join(word for setting in settings for word in ('--set', setting))
+    return message(f'To extend the runs, repeat your command with `{options}`.')
+
+
+def extension_settings(study: Study, comparisons: Sequence[Comparison]) -> list[str]:
+    """Return the `KEY=VALUE` settings that continue the runs to the target, if any need it."""
+    groups = study.groups if study.missed else _stopped_groups(study, comparisons)
+    runs = [run for group in groups for run in _stopped_runs(study, group)]
+    stops = [run.scenario.get('stop') or {} for run in study.runs]
+    limits = {
+        key: max(stop_limit(run, key) for run in study.runs)
+        for key in LIMITS
+        if any(stop.get(key) is not None for stop in stops)
+    }
+    if not runs or not limits:
+        return []
+    settings = [
+        f'stop.{key}={LONGER * limit:.12g}{"s" * (key == "time")}' for key, limit in limits.items()
+    ]
+    if target := study.criterion.target:
+        settings.append(f'stop.{target.figure.removeprefix("test_")}={target.value}')
+    return settings
+
+
+def coarse_evaluation(_: Study, comparisons: Sequence[Comparison]) -> Iterator[Markup]:
+    """State that the target was checked too rarely to decide a comparison."""
+    if any(pair.test.limit == 'evaluation' for pair in comparisons):
+        yield message(
+            'Some runs reached the target between two evaluations, which hides the difference; set '
+            '`evaluate.every: 1 round`.'
+        )
+
+
+def at_equal_time(study: Study, comparisons: Sequence[Comparison]) -> Markup:
+    """Compare final values at equal time if they come from rounds of different size, or give ''."""
+    criterion = study.criterion
+    if not (pair := _pair_with_unequal_rounds(study, comparisons)):
+        return Markup('')
+    ahead, behind = pair
+    if not (result := lead_at_equal_time(criterion, ahead, behind)):
+        return Markup('')
+    if result.winner is behind:
+        ahead, behind = behind, ahead
+    bound = 'at least' if criterion.measure.best == 'lowest' else 'at most'
+    template = 'After {0} each{1}, {2} was ahead of {3} in {4}: {5}, versus {7} {6}.'
+    if result.winner is None:
+        template = 'After {0} each{1}, neither {2} ({5}) nor {3} ({6}) was clearly ahead in {4}.'
+    return say(
+        template,
+        quantity(result.seconds, 'seconds'),
+        where_group(study, ahead),
+        name_beside(study, ahead, behind),
+        name_beside(study, behind, ahead),
+        criterion.title.removeprefix('final '),
+        *(quantity(result.values[group], criterion.measure.kind) for group in (ahead, behind)),
+        bound,
+    )
+
+
+def unequal_rounds_in_final_value(
+    study: Study, comparisons: Sequence[Comparison]
+) -> Iterator[Markup]:
+    """Give the final values that `at_equal_time` has displaced from the first sentence."""
+    if pair := _pair_with_unequal_rounds(study, comparisons):
+        large, small = sorted(pair, key=samples_per_round, reverse=True)
+        yield say(
+            'The rounds differ in size: after {}, {} had {} with {} times the samples, versus {}; '
+            'set {}.',
+            common_budget(pair),
+            name_beside(study, large, small),
+            study.criterion.format_mean(large),
+            times(samples_per_round(large) / samples_per_round(small)),
+            study.criterion.format_mean(small),
+            message('`stop.time`'),
+        )
+
+
+def _pair_with_unequal_rounds(
+    study: Study, comparisons: Sequence[Comparison]
+) -> tuple[Group, Group] | None:
+    """Return two variants that ran equally many rounds of different size and duration.
+
+    They are the first pair of the headline, unless the order of another is reversed at equal time.
+    """
+    criterion = study.criterion
+    for index, (ahead, behind, _) in enumerate(comparisons if is_final_value(criterion) else ()):
+        small, large = sorted(map(samples_per_round, (ahead, behind)))
+        if (
+            ahead.index != behind.index
+            and 0 < _UNEQUAL_ROUNDS * small <= large
+            and common_budget((ahead, behind)).endswith(('round', 'rounds'))
+            and (result := lead_at_equal_time(criterion, ahead, behind))
+            and (not index or result.winner is behind)
+        ):
+            return ahead, behind
+    return None
+
+
+def reversals(study: Study, comparisons: Sequence[Comparison]) -> Iterator[Markup]:
+    """Describe each lead in a final value that is reversed at equal simulated time."""
+    criterion = study.criterion
+    bound = 'at least' if criterion.measure.best == 'lowest' else 'at most'
+    for ahead, behind in _leads_in_final_value(study, comparisons):
+        if result := reversal_at_equal_time(criterion, ahead, behind):
+            budget = _larger_budget(study, ahead, behind)
+            yield say(
+                '{}; after {} each, {} was ahead, with {} versus {} {}.',
+                budget or say('{} ran longer', name_beside(study, ahead, behind)),
+                quantity(result.seconds, 'seconds'),
+                name_beside(study, behind, ahead),
+                quantity(result.values[behind], criterion.measure.kind),
+                bound,
+                quantity(result.values[ahead], criterion.measure.kind),
+            )
+
+
+def unequal_budgets(study: Study, comparisons: Sequence[Comparison]) -> Iterator[Markup]:
+    """Describe each lead in a final value that took a much larger budget, and is not reversed."""
+    for ahead, behind in _leads_in_final_value(study, comparisons):
+        clause = _larger_budget(study, ahead, behind)
+        if clause and not reversal_at_equal_time(study.criterion, ahead, behind):
+            yield say('{} of {}.', clause, name_beside(study, behind, ahead))
+
+
+def cheaper_in_tie(study: Study, comparisons: Sequence[Comparison]) -> Markup:
+    """Name the variant that is much cheaper than another which it ties with, or return ''."""
+    criterion = study.criterion
+    if leads(comparisons[:1]):
+        return Markup('')
+    ties = [pair[:2] for pair in comparisons if not pair.test.limit and not leads([pair])]
+    ties = [pair for pair in ties if not any(map(criterion.failed_seeds, pair))]
+    ties += [(second, first) for first, second in ties]
+    if not (unequal := [pair for pair in ties if _cost_ratios(criterion, *pair)]):
+        return Markup('')
+    more, less = max(unequal, key=lambda pair: max(_cost_ratios(criterion, *pair).values()))
+    template = '{} of {}, which is the cheaper choice.'
+    return say(template, _larger_budget(study, more, less), name_beside(study, less, more))
+
+
+def _cost_ratios(criterion: Criterion, more: Group, less: Group) -> dict[str, float]:
+    ratios = budget_ratios(more, less, to_target=criterion.by.endswith('_to_target'))
+    if not is_final_value(criterion):  # samples are a budget for learning, but no cost of their own
+        ratios.pop('samples', None)
+    return ratios
+
+
+def _leads_in_final_value(
+    study: Study, comparisons: Sequence[Comparison]
+) -> list[tuple[Group, Group]]:
+    """Return the leads in a final value, except the one that is compared at equal time."""
+    if not is_final_value(study.criterion):
+        return []
+    stated = _pair_with_unequal_rounds(study, comparisons)
+    pairs = [pair for pair in leads(comparisons) if pair != stated]
+    return [pair for pair in pairs if not study.criterion.failed_seeds(pair[1])]
+
+
+def _larger_budget(study: Study, ahead: Group, behind: Group) -> Markup:
+    """Return a clause such as `A used 8.4 times the time and 9.6 times the traffic`, or ''."""
+    ratios = [*_cost_ratios(study.criterion, ahead, behind).items()]
+    if not ratios:
+        return Markup('')
+    amounts = series([f'{times(ratio)} times the {resource}' for resource, ratio in ratios[:2]])
+    clause = say('{} used {}', name_beside(study, ahead, behind), amounts)
+    where = where_group(study, ahead) if ahead.index != behind.index else ''
+    return say('{}, {}', where.strip(), clause) if where else clause
+
+
+def unequal_rounds(study: Study, comparisons: Sequence[Comparison]) -> Iterator[Markup]:
+    """State that a metric per round compares rounds of different size."""
+    sizes = [samples_per_round(group) for pair in comparisons for group in pair[:2]]
+    if study.criterion.by in _PER_ROUND and sizes and 0 < UNEQUAL * min(sizes) <= max(sizes):
+        template = 'The rounds differ in size: {:,.0f} to {:,.0f} samples per round.'
+        yield say(template, min(sizes), max(sizes))

@@ -1,0 +1,347 @@
+"""The premises of a fair comparison. Each check yields a sentence per failure, with its remedy."""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Iterator, Mapping, Sequence
+from math import inf, isnan
+from statistics import fmean
+from typing import Final, NamedTuple
+
+from markupsafe import Markup
+
+from analysis.budget import is_final_value
+from analysis.endings import LIMITS, TARGETS, TOTALS, different_endings, ending, stop_target
+from analysis.groups import Group, differences
+from analysis.identical import identical_cells
+from analysis.load import Run, at
+from analysis.measures import Criterion
+from analysis.metrics.clients import deltas, epsilon_of
+from analysis.metrics.events import Event, scheduled_events, unscheduled_outages
+from analysis.report.phrases import message, say, series, shortlist
+from analysis.report.study import Study
+from analysis.report.summary import budgets
+from analysis.report.summary.outcomes import (
+    Answer,
+    Comparison,
+    leads,
+    name_and_place,
+    name_beside,
+    subject,
+    variant_name,
+    where_all,
+    where_group,
+    with_verb,
+)
+from analysis.text import number, quantity, share, times
+
+CLOSE: Final = 0.05
+"""Relative lead in time below which the simulator ranked published GPU runs unreliably."""
+
+LOST: Final = 0.1
+"""Fraction of the target, or of a rival's accuracy, by which a winner may fall short at the end."""
+
+_CHANCE_MARGIN: Final = 0.02  # accuracy above that of the majority class that is still chance
+_UNEQUAL_STEPS: Final = 1.8  # ratio of step sizes; two workers make slightly under 2 steps a round
+_UNEQUAL_EPSILONS: Final = 1.1
+
+Comparisons = Sequence[Comparison]
+Sentences = Iterator[Markup]
+
+
+def _ended_alike(study: Study, _: Comparisons) -> Sentences:
+    """Explain runs whose endings rule out a ranking, which `Criterion.unlike` has withdrawn."""
+    by = study.criterion.by
+    groups = next((case for case in study.cases if different_endings(by, case)), None)
+    if groups is None:
+        return
+    endings = {group: {*map(ending, group.runs)} for group in groups}
+    if not any(keys.intersection(TARGETS) for keys in endings.values()):
+        yield message('Let all runs end at the same limit, and compare them by another metric.')
+        return
+    cost = 'bytes' if study.criterion.measure.kind == 'bytes' else 'time'
+    remedy = message(f'`compare.by: {cost}_to_target`')
+    missed = [g for g in groups if endings[g].intersection(LIMITS) and stop_target(g.first)]
+    if not missed:
+        yield say('Set {}, or stop all runs at the same limit.', remedy)
+        return
+    group = min(missed, key=lambda group: len(endings[group]))
+    verb = 'never reached' if len(endings[group]) == 1 else 'did not always reach'
+    name, where = name_and_place(study, group)
+    yield say('{} {} {}{}; set {}.', name, verb, stop_target(group.first), where, remedy)
+
+
+def _variants_differ(study: Study, _: Comparisons) -> Sentences:
+    design = study.design
+    for cells in identical_cells(study.criterion, design):
+        groups = [design.cells[cell] for cell in cells]
+        keys = [*map(groups[0].first.written_key, differences([g.scenario for g in groups]))]
+        names = shortlist([variant_name(study, group) for group in groups], 2)
+        if groups[0].index == groups[1].index:
+            names = shortlist([design.label(place) for _, place in cells])
+        if keys:
+            yield say('{} had no effect: {} gave identical results.', _code(keys), names)
+        elif varied := _code([*groups[0].vary], 'or'):
+            template = '{} ran with identical settings; check whether {} overwrites their {}.'
+            yield say(template, names, _code(['vary']), varied)
+        else:
+            yield say('{} ran with identical settings.', names)
+
+
+def _code(keys: Sequence[str], word: str = 'and') -> Markup:
+    return series([say('<code>{}</code>', key) for key in keys[:3]], word)
+
+
+def _event_happened(study: Study, _: Comparisons) -> Sentences:
+    ends = {'seconds': 'simulated_seconds', 'rounds': 'rounds'}
+    for event, runs, end in _late_events(study, ends):
+        yield say(
+            '{} never happened in {}, which ended by {}; schedule it earlier.', event, runs, end
+        )
+    for group in study.design.groups:
+        if all(unscheduled_outages(run) == [] for run in group.runs):
+            template = 'No device failed in {}{}; use longer runs or earlier failures.'
+            yield say(template, *name_and_place(study, group))
+
+
+def _event_preceded_target(study: Study, comparisons: Comparisons) -> Sentences:
+    if not study.criterion.by.endswith('_to_target') or any(_event_happened(study, comparisons)):
+        return
+    arrivals = {'seconds': 'time_to_target', 'rounds': 'rounds_to_target'}
+    for event, runs, end in _late_events(study, arrivals):
+        template = '{} came after {} had reached the target, by {}; schedule it earlier.'
+        yield say(template, event, runs, end)
+
+
+def _late_events(study: Study, columns: Mapping[str, str]) -> Iterator[tuple[Event, Markup, str]]:
+    """Yield each event that starts after a summary value, the runs concerned, and that value."""
+    for group in study.design.groups:
+        runs = [run for run in group.runs if 'diverged' not in run.summary]
+        for event in scheduled_events(group.first):
+            ends = (run.summary.get(columns[event.unit]) for run in runs)
+            if early := [end for end in ends if end is not None and end <= event.start]:
+                part = f'{len(early)} of {len(runs)} seeds of ' * (len(early) < len(runs))
+                end = quantity(max(early), 'seconds')
+                end = f'round {max(early):g}' if event.unit == 'rounds' else end
+                yield event, say('{}{}{}', part, *name_and_place(study, group)), end
+
+
+def _winner_kept_its_result(study: Study, comparisons: Comparisons) -> Sentences:
+    criterion, target = study.criterion, study.criterion.target
+    if criterion.by in TOTALS:
+        yield from _cheaper_but_worse(study, comparisons)
+    if target is None or not criterion.by.endswith('_to_target'):
+        return
+    final = Criterion(study.groups, target.figure)
+    floor = target.value * (1 + LOST if final.measure.best == 'lowest' else 1 - LOST)
+    winners = [pair.ahead for pair in comparisons] or study.compared
+    for group in filter(criterion.arrived, dict.fromkeys(winners)):
+        if final.failed_seeds(group):
+            outcome = f'later {with_verb(final, group)}'
+        elif all(map(_is_at_chance, group.runs)):
+            outcome = f'ended at chance (accuracy {_mean(group, "test_accuracy"):.3f})'
+        elif final.better(floor, final.mean(group)):
+            outcome = f'fell back to {final.format_mean(group)} by the end'
+        else:
+            continue
+        name, where = name_and_place(study, group)
+        remedy = message(f'`compare.by: {final.by}`')
+        yield say('However, {} {}{}; {} ranks the final models.', name, outcome, where, remedy)
+
+
+def _is_at_chance(run: Run) -> bool:
+    accuracy, majority = run.summary.get('test_accuracy'), run.manifest.get('commonest')
+    if accuracy is None or not majority:
+        return False
+    return bool(accuracy <= majority + _CHANCE_MARGIN < (run.summary.get('target') or 0))
+
+
+def _cheaper_but_worse(study: Study, comparisons: Comparisons) -> Sentences:
+    for ahead, behind in leads(comparisons):
+        low, high = _mean(ahead, 'test_accuracy'), _mean(behind, 'test_accuracy')
+        if low < high - LOST:
+            yield say(
+                'However, {} ended at an accuracy of {:.3f}, versus {:.3f} for {}; set {} to '
+                'compare at equal accuracy.',
+                name_beside(study, ahead, behind), low, high, name_beside(study, behind, ahead),
+                _code(['stop.accuracy']),
+            )  # fmt: skip
+
+
+def _mean(group: Group, column: str) -> float:
+    values = (run.summary.get(column) for run in group.runs)
+    return fmean(float('nan') if value is None else value for value in values)
+
+
+def _same_costs_counted(study: Study, comparisons: Comparisons) -> Sentences:
+    for ahead, behind in leads(comparisons):
+        free, also_free = (g.first.manifest.get('uncounted_costs') or [] for g in (ahead, behind))
+        names = [name for name in free if name not in also_free]
+        is_timed = _is_time(study.criterion) or ending(ahead.first) == 'time'
+        if names and is_timed:
+            template = 'The cost of {} is not counted, so it takes no time; declare its {}.'
+            yield say(template, _code(names), _code(['flops']))
+
+
+def _is_time(criterion: Criterion) -> bool:
+    """Return whether a metric is a simulated time or a rate per simulated second."""
+    is_rate = criterion.by in ('throughput', 'mfu') or criterion.by.endswith('_per_second')
+    is_time = criterion.measure.kind in ('seconds', 'bus_bandwidth') or is_rate
+    return is_time and 'wall_second' not in criterion.by
+
+
+def _depends_on_learning(study: Study, group: Group) -> bool:
+    by = study.criterion.by
+    is_cost_to_target = by in TOTALS and ending(group.first) in TARGETS
+    return by.endswith('_to_target') or is_final_value(study.criterion) or is_cost_to_target
+
+
+def _step_sizes_comparable(study: Study, comparisons: Comparisons) -> Sentences:
+    for pair in leads(comparisons):
+        other, server = sorted(pair, key=_full_steps)
+        steps = _full_steps(server)
+        if _full_steps(other) > 1 or steps == 1 or all(map(_is_tuned, pair)):
+            continue
+        (key, lr), (other_key, other_lr) = _learning_rate(server), _learning_rate(other)
+        ratio = steps * lr / other_lr if key == other_key else steps
+        if ratio >= _UNEQUAL_STEPS and _depends_on_learning(study, pair[0]):
+            ranges = ', '.join(
+                f'{key}: {{log_uniform: {{low: {lr / 10:.3g}, high: {lr * max(10, steps):.3g}}}}}'
+                for key, lr in {other_key: other_lr, key: lr}.items()
+            )
+            yield say(
+                '{} takes {} full steps per round and {} one; tune the learning rates with {}.',
+                name_beside(study, server, other), steps, name_beside(study, other, server),
+                _code([f'search: {{over: {{{ranges}}}}}']),
+            )  # fmt: skip
+
+
+def _full_steps(group: Group) -> int:
+    """Return the steps per round of a server that applies each gradient in full, or else 1."""
+    summary = group.first.summary
+    if at(group.scenario, 'training.parameter_server.sync.asp.damped') is not False:
+        return 1
+    return max(1, round((summary.get('updates') or 0) / (summary.get('rounds') or inf)))
+
+
+def _learning_rate(group: Group) -> tuple[str, float]:
+    """Return the key and the value of a group's learning rate."""
+    optimizer = at(group.scenario, 'learning.optimizer')
+    name = next(iter(optimizer)) if isinstance(optimizer, dict) else optimizer
+    key = f'learning.optimizer.{name}.lr'
+    return key, float(at(group.scenario, key) or 0.01)
+
+
+def _is_tuned(group: Group) -> bool:
+    tuned = (group.first.manifest.get('tuned') or {}).get('values') or ()
+    return any(group.first.standard_key(key).endswith('.lr') for key in tuned)
+
+
+def _privacy_comparable(study: Study, comparisons: Comparisons) -> Sentences:
+    for ahead, behind in leads(comparisons):
+        spent, budget = epsilon_of(ahead), epsilon_of(behind)
+        is_swept = ahead.index == behind.index and any('.privacy' in key for key in ahead.vary)
+        if not budget or is_swept or not _depends_on_learning(study, ahead):
+            continue
+        names = name_beside(study, ahead, behind), name_beside(study, behind, ahead)
+        if spent is None or isnan(spent) or spent == inf:
+            template = '{} has no privacy guarantee, while {} is limited to ε = {}.'
+            yield say(template, *names, number(budget))
+        elif spent > _UNEQUAL_EPSILONS * budget:
+            yield say(
+                '{} spent {} times the privacy budget (ε = {} versus {}); raise its {} to match.',
+                names[0], times(spent / budget), number(spent), number(budget),
+                _code(['noise_multiplier']),
+            )  # fmt: skip
+
+
+def _same_deltas(study: Study, _: Comparisons) -> Sentences:
+    if len(values := [f'{delta:g}' for delta in deltas(study.groups)]) > 1:
+        template = 'The epsilons are not directly comparable, because their deltas differ ({}).'
+        yield say(template, series(values))
+
+
+def _all_succeeded(study: Study, _: Comparisons) -> Sentences:
+    """Name the variants that diverged or missed the target, apart from a failed baseline."""
+    design, criterion = study.design, study.criterion
+    cells = {(group.index, 0): group for group in study.compared} or design.cells
+    failed = {place: g for place, g in sorted(cells.items()) if criterion.failed_seeds(g)}
+    if study.compared:  # the first sentence describes the baseline
+        failed = {place: g for place, g in failed.items() if g.index != design.baseline}
+    if not failed or not any(map(criterion.arrived, study.groups)):
+        return
+    names = [subject(design, variant) for variant in dict.fromkeys(v for v, _ in failed)]
+    verbs = {with_verb(criterion, group) for group in failed.values()}
+    verb = verbs.pop() if len(verbs) == 1 else f'{criterion.fails} in some or all seeds'
+    if criterion.by == 'worst_accuracy':
+        verb += ' under the worst attack'
+    places = {frozenset(p for v, p in failed if v == variant) for variant, _ in failed}
+    if not study.compared:
+        is_shared = len(places) == 1
+        verb += (
+            f' {where_all(design, sorted(places.pop()))}' if is_shared else ' under some conditions'
+        )
+    yield say('{} {}.', shortlist(names, 2), verb)
+
+
+def _gap_exceeds_error(study: Study, comparisons: Comparisons) -> Sentences:
+    for ahead, behind in leads(comparisons) if _is_time(study.criterion) else ():
+        means = sorted(map(study.criterion.mean, (ahead, behind)))
+        is_ranking = ahead.index != behind.index or study.design.reference is None
+        if is_ranking and 0 < means[0] < means[1] < (1 + CLOSE) * means[0]:
+            yield say(
+                "The lead of {} over {}{} is close ({}): gaps in time under {} are within the "
+                "simulator's error.",
+                name_beside(study, ahead, behind), name_beside(study, behind, ahead),
+                where_group(study, ahead) * (ahead.index != behind.index),
+                share(means[1] / means[0] - 1), share(CLOSE),
+            )  # fmt: skip
+
+
+class Premise(NamedTuple):
+    """A check of a study and the comparisons behind its headline.
+
+    If it is `local`, a failure reaches the headline only for a comparison that the headline states.
+    """
+
+    check: Callable[[Study, Comparisons], Sentences]
+    local: bool = False
+
+
+PREMISES: Final = (
+    Premise(_ended_alike),
+    Premise(budgets.stopped_early),
+    Premise(budgets.coarse_evaluation, local=True),
+    Premise(_variants_differ),
+    Premise(_event_happened),
+    Premise(_winner_kept_its_result, local=True),
+    Premise(_event_preceded_target),
+    Premise(_same_costs_counted),
+    Premise(_step_sizes_comparable),
+    Premise(_privacy_comparable),
+    Premise(budgets.unequal_rounds_in_final_value),
+    Premise(budgets.reversals),
+    Premise(_all_succeeded),
+    Premise(_gap_exceeds_error, local=True),
+    Premise(budgets.unequal_budgets, local=True),
+    Premise(budgets.unequal_rounds, local=True),
+    Premise(_same_deltas),
+)
+"""The premises of a verdict, most serious first."""
+
+
+def main_caveat(study: Study, answer: Answer) -> Markup:
+    """Return the most serious failure of a premise of the headline, or '' if they all hold."""
+    for check, local in PREMISES:
+        comparisons = answer.comparisons[: answer.stated] if local else answer.comparisons
+        if sentence := next(check(study, comparisons), None):
+            return sentence
+    return Markup('')
+
+
+def failed_premises(study: Study, answer: Answer) -> list[list[Markup]]:
+    """Return the failures of each premise, except missed targets and divergence.
+
+    The tables and the note on divergence have those.
+    """
+    checks = (check for check, _ in PREMISES if check is not _all_succeeded)
+    return [[*dict.fromkeys(check(study, answer.comparisons))] for check in checks]

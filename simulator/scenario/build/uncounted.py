@@ -1,0 +1,48 @@
+"""Find the custom components that take no simulated time, because they declare no cost."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator
+from typing import Any
+
+from pydantic import BaseModel
+
+from simulator.compression import compose_stages
+from simulator.registry import CompressorProperties
+from simulator.signatures import Choice
+
+_ANY_LENGTH = 1024
+
+
+def uncounted_costs(training: Choice) -> list[str]:
+    """Return the names of the custom rules and compressors of an algorithm that cost nothing."""
+    is_encoding_timed = training.options.get('encode_time') is not None
+    free = (
+        choice.name
+        for choice in _components(training.options)
+        if choice.is_custom
+        and (_lacks_flops(choice) or (not is_encoding_timed and _is_free_compressor(choice)))
+    )
+    return [*dict.fromkeys(free)]
+
+
+def _components(value: Any) -> Iterator[Choice]:
+    """Yield the components that an option selects, at any nesting depth."""
+    if isinstance(value, Choice):
+        yield value
+        value = value.options
+    if isinstance(value, BaseModel) or hasattr(value, 'keys'):
+        value = [*dict(value).values()]
+    for item in value if isinstance(value, list | tuple) else ():
+        yield from _components(item)
+
+
+def _lacks_flops(choice: Choice) -> bool:
+    """Return whether a component could declare `flops`, but has the default."""
+    default = getattr(type(choice.properties), 'flops', None)
+    return default is not None and choice.properties.flops is default
+
+
+def _is_free_compressor(choice: Choice) -> bool:
+    stands_alone = isinstance(choice.properties, CompressorProperties) and not choice.context
+    return stands_alone and not compose_stages([choice]).flops(_ANY_LENGTH)
