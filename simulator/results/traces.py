@@ -393,6 +393,7 @@ NOTES: Final[dict[str, str]] = {
     'promises': "the aggregation rule's guarantees: rule, n, f, tolerance, needs, ...",
     'byzantine': 'Byzantine nodes by role: nodes, attack, acts_on, from, until, knowledge',
     'attack_defaults': 'minimum and maximum of each option that an attack computed, by attack',
+    'uncounted_costs': 'the custom rules and compressors that take no simulated time',
     'tuned': 'the search result: objective, trial count, chosen values, and keys at a range limit',
     'default_f': "how the rule's f was chosen if the scenario does not set it",
     'compared_by': 'the default comparison metric that a custom algorithm declares, by its name',

@@ -162,10 +162,11 @@ def _pair_with_unequal_rounds(
 ) -> tuple[Group, Group] | None:
     """Return two variants that ran equally many rounds of different size and duration.
 
-    They are the first pair of the headline, unless the order of another is reversed at equal time.
+    They are the first pair of the headline, or a winner and the variant that leads at equal time.
     """
     criterion = study.criterion
-    for index, (ahead, behind, _) in enumerate(comparisons if is_final_value(criterion) else ()):
+    candidates = comparisons if study.design.baseline is None else comparisons[:1]
+    for index, (ahead, behind, _) in enumerate(candidates if is_final_value(criterion) else ()):
         small, large = sorted(map(samples_per_round, (ahead, behind)))
         if (
             ahead.index != behind.index

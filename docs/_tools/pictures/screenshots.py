@@ -1,5 +1,6 @@
 """Screenshots of reports and of the replay. Each function takes a folder for runs."""
 
+import re
 import shutil
 import subprocess
 import sys
@@ -36,8 +37,10 @@ LABEL_STYLE = (
 
 
 def report(runs):
-    """Return the question, the headline and the figures of the quickstart's report."""
-    return _screenshot(_quickstart(runs), f'{FIRST_SCREEN} {FIGURES_ONLY}')
+    """Return the question, the headline and the figures of the report on the README's scenario."""
+    readme = (DOCS.parent / 'README.md').read_text('utf-8')
+    scenario = re.search(r'```yaml\n(.*?)```', readme, re.DOTALL)[1]
+    return _screenshot(_report_on(scenario, runs / 'my.yaml'), f'{FIRST_SCREEN} {FIGURES_ONLY}')
 
 
 def guide_report(guide, runs, parts=1, style=''):
@@ -45,9 +48,8 @@ def guide_report(guide, runs, parts=1, style=''):
     page = blocks(DOCS / 'guides' / f'{guide}.md')
     scenario = [block for block in page if block.language == 'yaml'][:parts]
     file = runs / scenario[0].directives['file']
-    file.write_text('\n'.join(block.code for block in scenario), encoding='utf-8')
-    results = bosphorus.run(file, out=runs, progress=False)
-    return _screenshot(results.report(runs / file.stem / 'report.html'), FIRST_SCREEN + style)
+    text = '\n'.join(block.code for block in scenario)
+    return _screenshot(_report_on(text, file), FIRST_SCREEN + style)
 
 
 def annotated_report(runs):
@@ -69,6 +71,13 @@ def replay(runs):
 def save(image, file):
     """Write *image* as a PNG file with a small palette."""
     image.quantize(128, Image.Quantize.FASTOCTREE).save(file, optimize=True)
+
+
+def _report_on(scenario, file):
+    """Save the text of a *scenario* as *file*, run it, and return the path of its report."""
+    file.write_text(scenario, encoding='utf-8')
+    results = bosphorus.run(file, out=file.parent, progress=False)
+    return results.report(file.parent / file.stem / 'report.html')
 
 
 @cache

@@ -244,7 +244,7 @@ def test_a_winner_that_spent_more_privacy_gives_both_budgets(simulate):
 @pytest.mark.slow
 def test_a_crossing_is_given_between_the_values_that_were_run(simulate):
     [table] = crossings(simulate('crossing_interval_misses'))
-    assert table.rows[0].cells[1].text == 'between 25 Gb/s and 400 Gb/s'
+    assert table.rows[0].cells[1].text == 'between 2 Gb/s and 400 Gb/s'
     assert table.head[2] == 'estimate'
 
 

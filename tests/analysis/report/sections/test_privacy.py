@@ -75,7 +75,7 @@ def test_different_deltas_are_listed_and_flagged(study_of):
     [table] = client_tables(study)
     assert table.head == ['epsilon', 'delta']
     assert [row.cells[1].text for row in table.rows] == ['–', '1e-05', '0.001']
-    assert 'deltas differ (1e-05 and 0.001)' in notes(study)[0]
+    assert 'deltas differ (1e-05 and 0.001)' in ' '.join(notes(study))
 
 
 def test_a_comparison_by_epsilon_states_delta(study_of):

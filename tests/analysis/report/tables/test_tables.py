@@ -97,7 +97,11 @@ def test_conditions_stand_side_by_side_and_crossings_are_interpolated(make_study
     [table] = crossings(study)
     [pair] = table.rows
     # between 2.0 and 0.5 the logarithm is half way to that of 1.0
-    assert [cell.text for cell in pair.cells] == ['tree below, ring above', '31.6 kB', '–']
+    assert [cell.text for cell in pair.cells] == [
+        'tree below, ring above',
+        'between 10 kB and 100 kB',
+        'about 31.6 kB',
+    ]
 
 
 def test_a_partial_lead_is_not_reported_as_a_lead_throughout(make_study):
@@ -141,15 +145,15 @@ def test_a_table_names_omitted_conditions(make_study, many):
     assert ('8 of 9 conditions' in table.note) is (many == 9)
 
 
-def test_the_uncertainty_of_a_crossing_is_that_of_the_seeds(make_study):
+def test_a_crossing_has_no_interval_narrower_than_the_values_that_were_run(make_study):
     figures = {('tree', n): [1.0] * 5 for n in (4.0, 16.0)}
     figures |= {('ring', 4.0): [2 * x for x in FIVE], ('ring', 16.0): [x / 2 for x in FIVE]}
     study = make_study(figures, by='time_to_target', vary='cluster.stragglers.slow_nodes.factor')
     [table] = crossings(study)
     assert [cell.text for cell in table.rows[0].cells] == [
         'tree below, ring above',
-        '8',
-        '7.84 to 8.16',
+        'between 4.0 and 16.0',
+        'about 8',
     ]
 
 
@@ -159,7 +163,7 @@ def test_crossings_are_in_the_units_of_the_scenario(make_study):
     figures |= {('ring', rate): [t] for rate, t in zip(rates, (0.2, 0.5, 2.0), strict=True)}
     study = make_study(figures, by='time_per_call', vary='cluster.link.bandwidth', drawn=False)
     [table] = crossings(study)
-    assert table.rows[0].cells[1].text == '3.16 GB/s'
+    assert table.rows[0].cells[2].text == 'about 3.16 GB/s'
 
     with use_report_style():
         figure, ax = panel()
@@ -167,7 +171,7 @@ def test_crossings_are_in_the_units_of_the_scenario(make_study):
         drawing = json.loads(serialize_lines(figure))
     assert [line['at'] for line in drawing['lines']] == [list(rates)] * 2
     assert [metadata(line)['tip'] for line in ax.lines if 'tip' in metadata(line)] == [
-        'tree overtakes ring at 3.16 GB/s'
+        'tree overtakes ring between 1 GB/s and 10 GB/s (estimate: 3.16 GB/s)'
     ]
 
 
