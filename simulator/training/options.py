@@ -64,7 +64,9 @@ class Settings:
         added to the model directly.
     algorithm : all-reduce
         All-reduce algorithm. On GPU nodes, `ddp` defaults to `auto`, as NCCL does, if the vectors
-        are summed in transit.
+        are summed in transit. With `compression`, `hierarchical` compresses only between nodes.
+        Otherwise, `exchange: scatter` follows only `direct`, and `gather` or a robust rule only
+        `ring`, `direct`, `all_to_all` and `round_robin`.
     buckets : int, 'layers' or 'auto'
         Number of equal gradient buckets, or one per layer (of the simulated model, if its layers
         are known). Each bucket is sent as soon as the backward pass has produced it, so that

@@ -44,6 +44,8 @@ SAME = [
     ('server_buckets', 'bsp', PACKING | {'leave'}),  # its shorter rounds are hit elsewhere
     ('all_reduce', 'bsp', NOISE | CRASHES | {'powersgd'}),  # it factors the sum, not each term
     ('buckets', 'all_reduce', PACKING),
+    ('between_nodes', 'all_reduce', PACKING),
+    ('node_all_reduce', 'node_bsp', PACKING | CRASHES),
     ('btard', 'all_reduce', CRASHES),
     ('guanyu', 'bsp', NOISE),
     ('pipeline', 'all_reduce', CRASHES),

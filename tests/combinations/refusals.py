@@ -31,7 +31,10 @@ REFUSALS = [
         Cells({'sharded', 'replicas', 'scatter', 'streaming', 'decoupled'}, {'powersgd'}),
         'requires whole layers',
     ),
-    (Cells({'buckets', 'server_buckets'}, {'local_steps'}), 'before it is complete'),
+    (
+        Cells({'buckets', 'server_buckets', 'node_all_reduce'}, {'local_steps'}),
+        'before it is complete',
+    ),
     (Cells({'pipeline', 'tensor_parallel'}, {'batch_sizes'}), 'the same mini-batch size'),
     (Cells({'choco'}, {'powersgd'}), 'no known contraction factor'),
     (Cells({'dpsgd', 'push_sum'}, {'overlays.hypercube'}), 'must be a power of two'),

@@ -73,6 +73,17 @@ def share_gpu_nodes(setup):
     setup.cluster['topology'] = {'gpu_nodes': setup.cluster['topology']['star'] | nodes}
 
 
+def share_two_nodes(setup):
+    nodes = {'gpus_per_node': WORKERS // 2, 'nic': 1}
+    setup.cluster['topology'] = {'gpu_nodes': setup.cluster['topology']['star'] | nodes}
+
+
+def give_workers_two_gpus(setup):
+    nodes = {'workers': 2 * WORKERS, 'gpus_per_node': 2, 'nic': 1}
+    setup.cluster['topology'] = {'gpu_nodes': setup.cluster['topology']['star'] | nodes}
+    setup.cluster['worker_per_node'] = True
+
+
 def keep_edge_weights(setup):
     """Expect the cloud to weight an edge server by all of its clients, including absent ones."""
     setup.strata = setup.subject.servers - 1
@@ -185,6 +196,11 @@ SPECIAL_CASES = {
     'backup_all': server(sync={'backup': {'wait_for': WORKERS}}),
     'machine_sums': server(adjust=share_gpu_nodes),
     'server_buckets': server(2, buckets=2, adjust=share_gpu_nodes),
+    'between_nodes': replace(
+        all_reduce(algorithm='hierarchical', compression=['identity']), adjust=share_two_nodes
+    ),
+    'node_all_reduce': replace(all_reduce(buckets=2), adjust=give_workers_two_gpus),
+    'node_bsp': server(adjust=give_workers_two_gpus),
     'complete_dpsgd': gossip('dpsgd', 'complete', overlap=False),
     'complete_choco': gossip('choco', 'complete', consensus_step=1),
     'complete_epidemic': gossip('epidemic', 'complete', receivers=WORKERS - 1),

@@ -68,7 +68,25 @@ def notes(study: Study) -> list[Markup]:
     """Return a study's caveats, followed by the warnings that its runs recorded."""
     caveats = [note for check in NOTES if (note := check(study)) is not None]
     transport = transport_notes(study, lambda groups: _variant_names(study, groups))
-    return [*_premise_notes(study), *caveats, *transport, *_warnings(study)]
+    algorithms = _substituted_algorithms(study)
+    return [*_premise_notes(study), *caveats, *transport, *algorithms, *_warnings(study)]
+
+
+def _substituted_algorithms(study: Study) -> list[Markup]:
+    """Name the all-reduce that ran in place of `algorithm`, if only some variants used it."""
+    by_algorithm = defaultdict[str, list[Group]](list)
+    for group in study.groups:
+        by_algorithm[group.first.summary.get('all_reduce_algorithm', '')].append(group)
+    return [
+        say(
+            'The all-reduce of {} has the pattern of {}, because compressed or robustly aggregated '
+            'vectors cannot follow every algorithm.',
+            _variant_names(study, groups),
+            message(f'`algorithm: {algorithm}`'),
+        )
+        for algorithm, groups in by_algorithm.items()
+        if algorithm and len(by_algorithm) > 1
+    ]
 
 
 def _warnings(study: Study) -> list[Markup]:

@@ -84,7 +84,7 @@ class BetweenGroups(Exchange):
     def substitute(self) -> str:
         """The algorithm that runs if the leaders cannot follow `outer`, or ''."""
         outer = self.outer.substitute
-        return outer and f'{self.context.settings.algorithm.name}, outer: {outer}'
+        return outer and f'{{{self.context.settings.algorithm.name}: {{outer: {outer}}}}}'
 
     def decode_seconds(self, node: NodeState, senders: int) -> float:
         """Return the time that *node* takes to decode, which only leaders do."""

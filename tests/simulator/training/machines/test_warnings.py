@@ -80,6 +80,14 @@ def test_a_written_algorithm_that_cannot_run_is_reported(load, run, sets, algori
     assert summary['step'] == as_advised['step']
 
 
+def test_the_report_names_the_algorithm_that_ran(load, tmp_path):
+    variants = {'raw': {}, 'int8': {'training': {'all_reduce': {'compression': ['int8']}}}}
+    scenario = {**load().resolved, 'training': 'all_reduce', 'variants': variants}
+    bosphorus.run(scenario, out=tmp_path, jobs=1)
+    [report] = tmp_path.rglob('report.html')
+    assert 'has the pattern of <code>algorithm: direct</code>' in report.read_text()
+
+
 def test_a_written_outer_algorithm_that_cannot_run_is_reported(load):
     default, written = (
         load(INT8, f'{OPTIONS}.algorithm={{hierarchical: {options}}}').warnings
