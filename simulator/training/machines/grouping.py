@@ -10,6 +10,7 @@ from __future__ import annotations
 from collections.abc import Sequence
 from dataclasses import dataclass, replace
 from functools import cached_property
+from math import lcm
 
 import networkx as nx
 import numpy as np
@@ -101,7 +102,7 @@ class Grouping:
     @cached_property
     def _senders(self) -> NDArray[np.int64]:
         """The GPU that sends each shard, shape (workers, shards). Smaller groups repeat theirs."""
-        shards = max(map(len, self.gpus))
+        shards = lcm(*map(len, self.gpus))
         return np.array([np.resize(gpus, shards) for gpus in self.gpus])
 
     def _pooled_devices(self) -> Devices:

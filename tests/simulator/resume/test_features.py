@@ -36,7 +36,13 @@ FAST = {
     ),
     'krum_under_attack': digits(KRUM, adversary=attacked('alie')),
 }
+GPU_NODES = {'topology': {'gpu_nodes': {'workers': 6, 'gpus_per_node': 2, 'nic': 1}}}
 SLOW = {
+    'worker_per_node': digits('ddp', cluster={**GPU_NODES, 'worker_per_node': True}),
+    'compression_between_nodes': digits(
+        {'ddp': {'algorithm': 'hierarchical', 'compression': ['qsgd', 'error_feedback']}},
+        cluster=GPU_NODES,
+    ),
     'gossip_statistics': digits('gossip', servers=0, learning=NOISY_MODEL),
     'robust_gossip': digits(
         {'gossip': {'overlay': 'complete', 'aggregation': {'krum': {'f': 1}}}},

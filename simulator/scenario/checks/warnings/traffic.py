@@ -15,6 +15,7 @@ from simulator.registry import CollectiveProperties
 from simulator.scenario.schema import Scenario
 from simulator.signatures import Choice
 from simulator.training import RunInfo
+from simulator.training.machines.grouping import gpus_by_node
 from simulator.training.prediction.collective_plan import Collective
 from simulator.training.prediction.tcp_time import Traffic
 from simulator.training.run_info import nodes_with
@@ -93,6 +94,8 @@ def compute_seconds(scenario: Scenario, info: RunInfo) -> float:
     flops = 3 * info.model.forward_flops * info.scale.flops * (info.batch or 1) * steps
     if training.properties.splits_model:
         flops *= training.properties.shards(info.workers, **training.options) / info.workers
+    if scenario.cluster.worker_per_node and info.graph is not None:  # it has the pooled speed
+        flops *= len(gpus_by_node(info.graph)[0])
     return float(flops / np.median(info.devices.speed[info.hosts]))
 
 

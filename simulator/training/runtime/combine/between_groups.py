@@ -12,6 +12,7 @@ import numpy as np
 
 from simulator.collectives.hierarchy import Levels, with_outer_schedules
 from simulator.collectives.timed import Call, Group
+from simulator.diagnostics.notices import warn
 from simulator.learning.arrays import Floats
 from simulator.registry import ALL_REDUCES
 from simulator.training.exchange_rules import compresses_between_groups
@@ -154,6 +155,13 @@ class BetweenGroups(Exchange):
         return Entry(leader, total, sum(entry.times for entry in entries))
 
 
+class WithinGroup(Exchange):
+    """A hierarchical all-reduce among the members of one group, which compresses nothing."""
+
+    def _decoded_vectors(self, senders: int) -> int:
+        return 0
+
+
 def create_exchange(
     context: ExchangeContext, members: tuple[int, ...], length: int, name: str
 ) -> Exchange:
@@ -162,9 +170,15 @@ def create_exchange(
     if compresses_between_groups(context.experiment.info, settings):
         algorithm = settings.algorithm
         levels = algorithm.properties.levels(context.groups.ranks(members), **algorithm.options)
-        if len(levels.groups) == 1:  # nothing leaves the group
-            return Exchange(context, members, length)
-        return BetweenGroups(context, members, length, name, levels)
+        if len(levels.groups) > 1:
+            return BetweenGroups(context, members, length, name, levels)
+        if len(members) == len(context.experiment.workers):
+            warn(
+                f'`compression` has no effect because {algorithm.name} compresses only between '
+                'groups, and all workers are in one. Add a node, or choose another `algorithm`.',
+                kind='no_effect',
+            )
+        return WithinGroup(context, members, length)
     return exchange_of(context, members, length)
 
 

@@ -34,6 +34,11 @@ def test_a_round_has_the_time_of_its_closed_form(run, sets, seconds):
     assert run(HIERARCHICAL, *sets)['step'] == pytest.approx(COMPUTE + seconds, rel=0.01)
 
 
+def test_compression_within_one_node_is_reported_as_ineffective(run):
+    summary = run(HIERARCHICAL, compression('int8'), f'{NODES}.workers=4')
+    assert any(text.startswith('`compression` has no effect') for text in summary['warnings'])
+
+
 def test_every_card_of_a_node_carries_a_part_of_the_packets(run):
     sets = HIERARCHICAL, compression('int8'), f'{NODES}.intra_node_bandwidth=1000 GB/s'
     summary = run(*sets, f'{NODES}.nic=per_gpu')

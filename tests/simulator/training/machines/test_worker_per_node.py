@@ -23,6 +23,7 @@ close_to = partial(pytest.approx, rel=2e-3)
     [
         ([], COMPUTE + SUM + CARD),
         ([f'{NODES}.nic=per_gpu'], COMPUTE + SUM + CARD / 4),
+        ([f'{NODES}.nic=per_gpu', f'{NODES}.workers=7'], COMPUTE + SUM + CARD / 3),
         ([f'{NODES}.workers=4'], COMPUTE + SUM),
         ([f'{NODES}.workers=20'], COMPUTE + SUM + 2 * 4 / 5 * CARD),
         ([f'{NODES}.workers=5'], COMPUTE + SUM + CARD),
@@ -73,6 +74,12 @@ def test_a_node_trains_like_one_device_with_the_combined_batch(run, training):
     devices = run(star, 'learning.batch_size=32', f'training={training}')
     np.testing.assert_allclose(nodes['model'], devices['model'], atol=1e-6)
     assert nodes['samples'] == devices['samples']
+
+
+@pytest.mark.parametrize('nic', ['per_node', 'per_gpu'])
+def test_a_server_takes_as_long_as_with_its_default_sums(run, nic):
+    sets = SERVER, f'{NODES}.nic={nic}', 'training=parameter_server'
+    assert run(OPTION, *sets)['step'] == close_to(run(*sets)['step'])
 
 
 def test_a_partly_filled_node_has_a_smaller_batch(run):
