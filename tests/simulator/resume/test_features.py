@@ -40,7 +40,7 @@ GPU_NODES = {'topology': {'gpu_nodes': {'workers': 6, 'gpus_per_node': 2, 'nic':
 SLOW = {
     'worker_per_node': digits('ddp', cluster={**GPU_NODES, 'worker_per_node': True}),
     'compression_between_nodes': digits(
-        {'ddp': {'algorithm': 'hierarchical', 'compression': ['qsgd', 'error_feedback']}},
+        {'ddp': {'algorithm': 'hierarchical', 'compression': ['qsgd'], 'exchange': 'scatter'}},
         cluster=GPU_NODES,
     ),
     'gossip_statistics': digits('gossip', servers=0, learning=NOISY_MODEL),

@@ -83,8 +83,7 @@ def test_a_written_algorithm_that_cannot_run_is_reported(load, run, sets, algori
 def test_the_report_names_the_algorithm_that_ran(load, tmp_path):
     variants = {'raw': {}, 'int8': {'training': {'all_reduce': {'compression': ['int8']}}}}
     scenario = {**load().resolved, 'training': 'all_reduce', 'variants': variants}
-    bosphorus.run(scenario, out=tmp_path, jobs=1).report()
-    [report] = tmp_path.rglob('report.html')
+    report = bosphorus.run(scenario, out=tmp_path, jobs=1).report(tmp_path / 'report.html')
     assert 'has the pattern of <code>algorithm: direct</code>' in report.read_text()
 
 
