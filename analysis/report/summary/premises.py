@@ -293,7 +293,7 @@ def _gap_exceeds_error(study: Study, comparisons: Comparisons) -> Sentences:
                 "simulator's error.",
                 name_beside(study, ahead, behind), name_beside(study, behind, ahead),
                 where_group(study, ahead) * (ahead.index != behind.index),
-                share(means[1] / means[0] - 1), share(CLOSE),
+                share(means[1] / means[0] - 1), f'{100 * CLOSE:g} %',
             )  # fmt: skip
 
 
