@@ -83,7 +83,9 @@ def fits_exchange(
     raise ValueError(f'`exchange: {exchange}` {problem}')
 
 
-def gathering(schedule: Schedule, ranks: Ranks, algorithm: Choice) -> tuple[Schedule, bool]:
+def gathering(
+    schedule: Schedule, ranks: Ranks, algorithm: Choice | None = None
+) -> tuple[Schedule, bool]:
     """Return the all-gather that runs in place of an all-reduce *algorithm* with *schedule*.
 
     If every rank sends its vector directly to all other ranks, *schedule* is reused. Otherwise it
@@ -92,7 +94,7 @@ def gathering(schedule: Schedule, ranks: Ranks, algorithm: Choice) -> tuple[Sche
     """
     if all_send_their_own(schedule):
         return replace(schedule, reduce=np.zeros(len(schedule), np.bool_)), True
-    if declared := algorithm.properties.all_gather:
+    if algorithm is not None and (declared := algorithm.properties.all_gather):
         return all_gather(ranks, algorithm=declared, **algorithm.options), False
     return all_gather(ranks), False
 

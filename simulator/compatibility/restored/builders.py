@@ -4,6 +4,10 @@ from __future__ import annotations
 
 from collections.abc import Sequence
 
+import networkx as nx
+
+from simulator.cluster.cluster import Devices
+from simulator.cluster.networking.network import Network
 from simulator.learning import Learning
 from simulator.scenario.build.cluster import ClusterSetup
 from simulator.scenario.build.learning import assemble_learning, load_and_partition
@@ -11,6 +15,7 @@ from simulator.scenario.build.setup import LearningSetup, build_setup
 from simulator.scenario.schema import Learning as Section
 from simulator.scenario.schema import Scenario
 from simulator.training import RunInfo
+from simulator.training.plans.deployment import Deployment
 
 __all__ = ['gathered', 'known_of', 'learning_of']
 
@@ -34,3 +39,10 @@ def learning_of(
     """Build the model and partition the dataset among the workers."""
     data, shards = load_and_partition(section, seed, workers, borrowers)
     return assemble_learning(section, seed, data, shards, section.model(data.task))
+
+
+def grouped_cluster(
+    deployment: Deployment, graph: nx.Graph[int]
+) -> tuple[nx.Graph[int], Network, Devices]:
+    """Return the cluster description with each worker's GPUs merged into one device."""
+    return deployment.grouping.apply(graph)
