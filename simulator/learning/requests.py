@@ -39,6 +39,9 @@ LoadBatches: TypeAlias = Callable[[Indices], tuple[NDArray[Any], NDArray[Any]]]
 
 _Fuse: TypeAlias = Callable[[State, float], tuple[FusedStep | None, State]]
 
+_ZERO = np.float32(0)
+_NO_STATISTICS = freeze_array(np.empty(0, np.float32))
+
 GRADIENT = Optimizer(lambda _: (), lambda gradient, state, _, __=1.0: (gradient, state))
 """A pseudo-optimizer whose step returns the gradient in place of the parameters."""
 
@@ -266,24 +269,32 @@ def _compute_in_kernel(
     mlp: CompiledMlp, fuse: _Fuse, samples: Samples, request: GradientRequest
 ) -> ResultTuple:
     """Give the result of `_compute_stacked` for one worker, whose arrays stay in the cache."""
-    from simulator.learning.kernels.jit import allocate_aligned, copy_aligned
-
-    steps = len(request.batches)
-    factors = [1.0] * steps if request.factors is None else request.factors.tolist()
-    parameters, out = request.parameters, allocate_aligned(len(request.parameters))
-    state: State = tuple(map(copy_aligned, request.state)) or request.state
-    total, added = np.float32(0), np.zeros(mlp.statistics.size, np.float32)
-    for index, batch in enumerate(request.batches):
-        inputs, targets = _load_batches(samples, batch)
+    parameters, steps = request.parameters, len(request.batches)
+    out, state = _allocate_outputs(request)
+    total = _ZERO
+    added = np.zeros_like(mlp.statistics) if mlp.statistics.size else _NO_STATISTICS
+    for index in range(steps):
+        inputs, targets = _load_batches(samples, request.batches[index])
         noise = None if request.noise is None else request.noise[index]
-        step, state = fuse(state, factors[index])
+        factor = 1.0 if request.factors is None else request.factors.item(index)
+        step, state = fuse(state, factor)
         total += mlp.run(parameters, inputs, targets, noise, out, step)
         parameters = out
         if added.size:
             added += (1 - MEMORY) * (mlp.statistics - added)
-    for array in (out, added, *state):
+    for array in state:
         freeze_array(array)
-    return out, float(total / steps), state, added, MEMORY**steps
+    return freeze_array(out), float(total / steps), state, freeze_array(added), MEMORY**steps
+
+
+def _allocate_outputs(request: GradientRequest) -> tuple[Floats, State]:
+    """Return memory for the result of a request, and a writable copy of its optimizer state."""
+    if request.optimizer is GRADIENT:  # it is written once, so aligning it costs more than it saves
+        return np.empty(len(request.parameters), np.float32), request.state
+    from simulator.learning.kernels.jit import allocate_aligned, copy_aligned
+
+    state = tuple(map(copy_aligned, request.state)) or request.state
+    return allocate_aligned(len(request.parameters)), state
 
 
 def _step_by_step(
