@@ -55,6 +55,13 @@ class RequestKind(NamedTuple):
     has_noise: bool
     has_factors: bool
 
+    def __hash__(self) -> int:
+        """Identify an optimizer by its address if it is unhashable, as a mutable dataclass is."""
+        try:
+            return tuple.__hash__(self)
+        except TypeError:
+            return hash((id(self.optimizer), *self[1:]))
+
 
 @dataclass(eq=False, slots=True)
 class GradientRequest:

@@ -1,10 +1,12 @@
+from dataclasses import dataclass
+
 import numpy as np
 import pytest
 from hypothesis import given, settings
 from hypothesis import strategies as st
 from threadpoolctl import threadpool_limits
 
-from simulator.learning import GradientPool, freeze_array
+from simulator.learning import GradientPool, Optimizer, freeze_array
 from simulator.learning.arrays import CACHE
 from simulator.learning.data.shipped import digits
 from simulator.learning.models.linear import linear
@@ -193,3 +195,17 @@ def test_large_models_are_computed_on_all_processors_to_the_same_bits():
 
     for worker, together in enumerate(ends(range(3))):
         assert (together == ends([worker])[0]).all()
+
+
+def test_the_pool_accepts_an_unhashable_optimizer(pool):
+    @dataclass
+    class Descent:
+        lr: float
+
+        def __call__(self, gradient, state, parameters, factor=1.0):
+            return parameters - self.lr * gradient, state
+
+    optimizer, batch = Optimizer(lambda _: (), Descent(0.5)), np.arange(8)
+    handles = [pool.request_steps(k, POINTS[k], batch[None], optimizer) for k in range(2)]
+    for handle, start in zip(handles, POINTS, strict=False):
+        np.testing.assert_array_equal(handle.value, start - 0.5 * alone(start, batch)[1])

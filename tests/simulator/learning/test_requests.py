@@ -10,7 +10,7 @@ from simulator.learning.data import Samples
 from simulator.learning.models.mlp import mlp
 from simulator.learning.models.network import Network, compiled_mlp
 from simulator.learning.optimizers.descent import sgd
-from simulator.learning.requests import GRADIENT, GradientRequest, compute_batch
+from simulator.learning.requests import GRADIENT, MEMORY, GradientRequest, compute_batch
 
 STEPS = 9
 FEATURES = {'layers': 13, 'kernel': 100}
@@ -69,6 +69,20 @@ def test_local_steps_equal_a_plain_loop_for_any_number_of_workers(options, featu
     for count in (1, 3):  # the second call also shows that the first left its request unchanged
         results = compute_batch(model, samples, requests[:count])
         np.testing.assert_equal([result[:2] for result in results], expected[:count])
+
+
+@pytest.mark.parametrize('features', FEATURES.values(), ids=FEATURES)
+@pytest.mark.parametrize('options', [{}, {'batch_norm': True}], ids=str)
+def test_a_gradient_request_returns_the_gradient_and_statistics_of_the_model(options, features):
+    model, samples, [request, *_] = problem(features, **options)
+    start, batch = request.parameters, request.batches[:1]
+    [loss], [gradient], [statistics] = model.losses_and_gradients(
+        start[None], samples.inputs[batch], samples.targets[batch]
+    )
+    request = GradientRequest(start, batch, None, GRADIENT, (), None)
+    [result] = compute_batch(model, samples, [request])
+    np.testing.assert_equal(result, (gradient, loss, (), (1 - MEMORY) * statistics, MEMORY))
+    assert not result[0].flags.writeable
 
 
 @pytest.mark.parametrize(
