@@ -21,15 +21,6 @@ EXCEPTIONS = frozenset()
 PREFIX = 'copy_of_'
 COMPONENTS = [(kind, name) for kind, catalogue in CATALOGUES.items() for name in catalogue]
 PRETRAINED = ('models', 'huggingface')
-FAST = {
-    ('aggregation', 'mean'),
-    ('compressors', 'error_feedback'),
-    ('sampling', 'by_size'),
-    ('gossip_aggregation', 'balance'),
-    ('all_reduces', 'ring'),
-    ('attacks', 'delay'),
-    ('training', 'collective'),
-}
 TOP_K = {'top_k': {'fraction': 0.1}}
 ATTACK = FEATURES['attacks on values']
 PEERS = {'cluster': {'topology': {'star': {'workers': 8}}}}
@@ -185,12 +176,6 @@ def outcomes(kind, choice, folder):
     return results
 
 
-def marks_of(component):
-    if component == PRETRAINED:
-        return [pytest.mark.torch]
-    return [] if component in FAST else [pytest.mark.slow]
-
-
 def copied(kind, name):
     """Return a context in which the component is also registered under another name."""
     plugin = Plugin('copies.py', {kind: {PREFIX + name: CATALOGUES[kind][name]}})
@@ -210,7 +195,7 @@ def test_a_copy_has_the_properties_of_the_original(kind):
 @pytest.mark.parametrize(
     ('kind', 'name'),
     [
-        pytest.param(*component, marks=marks_of(component))
+        pytest.param(*component, marks=[pytest.mark.torch] if component == PRETRAINED else [])
         for component in COMPONENTS
         if component not in EXCEPTIONS
     ],

@@ -67,8 +67,8 @@ def test_the_plugin_module_has_all_names_of_its_predecessor():
     ('script', 'jobs'),
     [
         ('analysis.py', '1'),
-        pytest.param('simulator.py', '2', marks=pytest.mark.slow),
-        pytest.param('topologies.py', '2', marks=pytest.mark.slow),
+        ('simulator.py', '2'),
+        ('topologies.py', '2'),
     ],
 )
 @pytest.mark.slow

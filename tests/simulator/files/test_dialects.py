@@ -78,9 +78,7 @@ def in_random_dialect(rng, header, rows):
 
 
 @pytest.mark.slow
-@pytest.mark.parametrize(
-    'seeds', [range(60), pytest.param(range(60, 3000), marks=pytest.mark.slow)], ids=str
-)
+@pytest.mark.parametrize('seeds', [range(60), range(60, 3000)], ids=str)
 def test_random_dialects_read_back(read, seeds):
     for seed in seeds:
         rng = random.Random(seed)

@@ -123,7 +123,7 @@ def check_load_and_report(out):
         fail,
         interrupt,
         in_thread,
-        pytest.param(check_load_and_report, marks=pytest.mark.slow),
+        check_load_and_report,
     ],
 )
 def test_a_run_leaves_process_settings_unchanged(use, tmp_path):

@@ -45,10 +45,7 @@ def run(out, augmentation, data='digits', training='parameter_server', **learnin
 
 
 @pytest.mark.slow
-@pytest.mark.parametrize(
-    'training',
-    ['parameter_server', *(pytest.param(k, marks=pytest.mark.slow) for k in ('fedavg', PIPELINE))],
-)
+@pytest.mark.parametrize('training', ['parameter_server', 'fedavg', PIPELINE])
 def test_a_flip_hides_the_side_in_training_and_adds_no_samples(tmp_path, training):
     labels = np.arange(200) % 2
     images = np.stack([labels, 1 - labels], axis=1)[:, None].repeat(2, axis=1).astype(float)

@@ -30,14 +30,12 @@ def server(**options):
     return {'parameter_server': options}
 
 
-FAST = {
+GPU_NODES = {'topology': {'gpu_nodes': {'workers': 6, 'gpus_per_node': 2, 'nic': 1}}}
+SCENARIOS = {
     'statistics_dropout_and_best_model': digits(
         learning={**NOISY_MODEL, 'validation': {'fraction': 0.2}, 'optimizer': {'adam': {'lr': 2}}}
     ),
     'krum_under_attack': digits(KRUM, adversary=attacked('alie')),
-}
-GPU_NODES = {'topology': {'gpu_nodes': {'workers': 6, 'gpus_per_node': 2, 'nic': 1}}}
-SLOW = {
     'worker_per_node': digits('ddp', cluster={**GPU_NODES, 'worker_per_node': True}),
     'compression_between_nodes': digits(
         {'ddp': {'algorithm': 'hierarchical', 'compression': ['qsgd'], 'exchange': 'scatter'}},
@@ -69,9 +67,9 @@ SLOW = {
 
 
 @pytest.mark.slow
-@pytest.mark.parametrize('name', [*FAST, *(pytest.param(name, marks=slow) for name in SLOW)])
+@pytest.mark.parametrize('name', SCENARIOS)
 def test_a_resumed_run_equals_an_uninterrupted_one(name, tmp_path):
-    assert_resumes((FAST | SLOW)[name], tmp_path)
+    assert_resumes(SCENARIOS[name], tmp_path)
 
 
 def test_overflows_in_skipped_compression_are_counted(tmp_path):

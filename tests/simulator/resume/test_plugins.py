@@ -179,14 +179,7 @@ def test_an_undeclared_algorithm_is_extended(plugins, tmp_path):
 
 
 @pytest.mark.slow
-@pytest.mark.parametrize(
-    'call',
-    [
-        'factor',
-        *(pytest.param(call, marks=slow) for call in ('lr', 'train', 'mix', 'aggregate')),
-        *(pytest.param(call, marks=slow) for call in ('put', 'compute')),
-    ],
-)
+@pytest.mark.parametrize('call', ['factor', 'lr', 'train', 'mix', 'aggregate', 'put', 'compute'])
 def test_a_replay_notices_other_arguments(call, plugins, tmp_path, monkeypatch):
     scenario = digits('erratic', rounds=4, servers=0, workers=3)
     monkeypatch.setenv('ERRATIC_CALL', 'none')
@@ -216,7 +209,7 @@ def test_a_warning_from_skipped_work_is_repeated(plugins, tmp_path):
 
 
 @pytest.mark.slow
-@pytest.mark.parametrize('training', ['parameter_server', pytest.param('fedavg', marks=slow)])
+@pytest.mark.parametrize('training', ['parameter_server', 'fedavg'])
 def test_an_optimizer_with_hidden_state_starts_again(training, plugins, tmp_path):
     scenario = digits(training, learning={'optimizer': 'counting'})
     assert_detects_hidden_state(scenario, tmp_path, plugins)

@@ -173,7 +173,7 @@ def test_cheap_training_is_not_recorded_by_default(prepared, tmp_path, monkeypat
 
 
 @pytest.mark.slow
-@pytest.mark.parametrize('spills', [False, pytest.param(True, marks=slow)])
+@pytest.mark.parametrize('spills', [False, True])
 def test_the_last_snapshot_below_the_limit_is_kept(spills, tmp_path, monkeypatch):
     scenario = digits({'fedavg': {'aggregation': 'centered_clipping'}}, rounds=12)
     settings = {**ALWAYS, 'limit': '100 kB'}

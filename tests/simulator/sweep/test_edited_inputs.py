@@ -208,14 +208,6 @@ CASES = {
     ),
     'chakra': workload({'t.json': CHAKRA}, execution_trace={'path': 't.json'}),
 }
-FAST = (
-    'class',
-    'constant of a dataset',
-    'import in a function',
-    'plug-in helper',
-    'csv',
-    'operation graph',
-)
 
 
 def write_project(folder, case, number):
@@ -319,9 +311,7 @@ pytestmark = pytest.mark.filterwarnings('ignore::simulator.diagnostics.notices.B
 
 
 @pytest.mark.slow
-@pytest.mark.parametrize(
-    'case', [pytest.param(case, marks=() if case in FAST else pytest.mark.slow) for case in CASES]
-)
+@pytest.mark.parametrize('case', CASES)
 def test_an_edited_input_is_detected_in_one_process(tmp_path, case):
     check_edit(tmp_path, case, in_this_process)
 

@@ -117,7 +117,7 @@ def test_a_stale_run_is_flagged_everywhere_and_not_reused(tmp_path):
         '{npz: {path: data.npz}}',
         '{cifar: {path: [b/data_batch_2, a/data_batch_1, a/data_batch_2], test: a/test_batch}}',
         f'{{idx: {{labels: a/{IDX_NAMES[1]}.gz, images: a/{IDX_NAMES[0]}.gz}}}}',
-        pytest.param('{huggingface: {path: data.csv, target: y}}', marks=pytest.mark.slow),
+        '{huggingface: {path: data.csv, target: y}}',
     ],
 )
 def test_verify_tells_stale_runs_from_sound_ones(data, tmp_path, monkeypatch):

@@ -69,9 +69,7 @@ def test_a_component_that_reads_the_environment_runs_again(tmp_path, monkeypatch
 
 
 @pytest.mark.slow
-@pytest.mark.parametrize(
-    'name', ['algorithm', pytest.param('model', marks=pytest.mark.slow), 'optimizer']
-)
+@pytest.mark.parametrize('name', ['algorithm', 'model', 'optimizer'])
 def test_a_shipped_component_is_reused_after_it_has_run(tmp_path, name):
     file = Path(__file__).parents[3] / 'scenarios' / 'own' / f'my_{name}.py'
     component = runpy.run_path(str(file))[f'my_{name}']

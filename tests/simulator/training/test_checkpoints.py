@@ -43,7 +43,7 @@ def trace(tmp_path):
 
 
 @pytest.mark.slow
-@pytest.mark.parametrize('learning', [{}, pytest.param(MODEL, marks=pytest.mark.slow)])
+@pytest.mark.parametrize('learning', [{}, MODEL])
 @pytest.mark.parametrize(('spares', 'waiting'), [(0, 100), (1, 0)])
 def test_a_failure_costs_the_unsaved_steps_the_wait_and_the_restart(
     run, trace, learning, spares, waiting

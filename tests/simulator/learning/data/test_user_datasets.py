@@ -211,11 +211,9 @@ ATTACK = {'workers': {'count': 1, 'attack': 'label_flip'}}
     ('training', 'options'),
     [
         ({'fedavg': {'local_epochs': 2}}, {'learning': HELD_OUT, 'adversary': ATTACK}),
-        pytest.param('ditto', {'learning': HELD_OUT}, marks=pytest.mark.slow),
-        *(
-            pytest.param(name, {}, marks=pytest.mark.slow)
-            for name in ('scaffold', 'fedbuff', 'parameter_server', 'all_reduce', 'gossip')
-        ),
+        ('ditto', {'learning': HELD_OUT}),
+        *((name, {}) for name in ('scaffold', 'fedbuff', 'parameter_server', 'all_reduce')),
+        ('gossip', {}),
     ],
 )
 def test_samples_read_on_demand_give_the_same_run(tmp_path, monkeypatch, training, options):

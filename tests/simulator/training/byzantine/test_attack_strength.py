@@ -100,9 +100,9 @@ FEEDBACK = {'compression': [{'top_k': {'fraction': 0.2}}, 'error_feedback']}
         ('demo', {}),
         ('parameter_server', FEEDBACK),
         ('fedavg', FEEDBACK),
-        pytest.param('hierarchical_fedavg', FEEDBACK, marks=pytest.mark.slow),
-        pytest.param('streaming_diloco', FEEDBACK, marks=pytest.mark.slow),
-        pytest.param('sparse_loco', FEEDBACK, marks=pytest.mark.slow),
+        ('hierarchical_fedavg', FEEDBACK),
+        ('streaming_diloco', FEEDBACK),
+        ('sparse_loco', FEEDBACK),
     ],
 )
 def test_an_attack_foresees_the_residuals_of_error_feedback(simulate, install, name, options):

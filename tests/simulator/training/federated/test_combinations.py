@@ -53,15 +53,10 @@ def test_scaffold_with_momentum_and_unequal_steps_reaches_the_optimum(fit_consta
     [
         ({'compression': ['qsgd']}, 150),
         ({'compression': [{'top_k': {'fraction': 0.3}}, 'error_feedback']}, 150),
-        *(
-            pytest.param(options, 450, marks=pytest.mark.slow)
-            for options in (
-                {'compression': [{'random_k': {'fraction': 0.3}}]},
-                {'compression': [{'top_k': {'fraction': 0.3}}], 'sparse_average': 'senders'},
-                {'compression': ['qsgd'], 'clients_per_round': 2},
-                {'compression_down': [{'top_k': {'fraction': 0.3}}]},
-            )
-        ),
+        ({'compression': [{'random_k': {'fraction': 0.3}}]}, 450),
+        ({'compression': [{'top_k': {'fraction': 0.3}}], 'sparse_average': 'senders'}, 450),
+        ({'compression': ['qsgd'], 'clients_per_round': 2}, 450),
+        ({'compression_down': [{'top_k': {'fraction': 0.3}}]}, 450),
     ],
     ids=str,
 )

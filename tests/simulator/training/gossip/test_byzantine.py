@@ -90,11 +90,11 @@ def test_strong_dissensus_splits_peers_unless_they_clip(attacked):
 @pytest.mark.parametrize(
     'mix',
     [
-        pytest.param('median', marks=pytest.mark.slow),
+        'median',
         {'trimmed_mean': {'f': 1}},
-        pytest.param({'nearest_neighbour_averaging': {'f': 1}}, marks=pytest.mark.slow),
+        {'nearest_neighbour_averaging': {'f': 1}},
         {'self_centred_clipping': {'f': 1}},
-        pytest.param({'by_rule': {'rule': {'krum': {'f': 1}}}}, marks=pytest.mark.slow),
+        {'by_rule': {'rule': {'krum': {'f': 1}}}},
     ],
     ids=str,
 )

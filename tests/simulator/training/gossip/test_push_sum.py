@@ -33,7 +33,7 @@ def test_a_one_peer_overlay_agrees_exactly_after_log_n_rounds(tools):
 
 @pytest.mark.slow
 @pytest.mark.parametrize('overlay', [*DIRECTED, None])
-@pytest.mark.parametrize('staleness', [pytest.param(0, marks=pytest.mark.slow), 2])
+@pytest.mark.parametrize('staleness', [0, 2])
 def test_late_shares_are_never_lost(tools, staleness, overlay):
     """Else the peers would agree on something else than the mean of their starts."""
     experiment = tools.make(

@@ -137,7 +137,7 @@ def test_a_typical_plan_fits_and_is_within_the_fitted_runs():
 
 
 @pytest.mark.slow
-@pytest.mark.parametrize('name', ['plan', pytest.param('run', marks=pytest.mark.slow)])
+@pytest.mark.parametrize('name', ['plan', 'run'])
 def test_the_commands_print_the_expected_error(name, tmp_path, monkeypatch):
     monkeypatch.chdir(tmp_path)
     sets = ['--set=cluster.link.bandwidth=10 Gb/s', '--set=parallelism.tensor=1']
