@@ -21,7 +21,7 @@ def test_seeds_of_a_variant_are_one_group(healthy):
     assert groups[0].by_seed(lambda run: float(run.seed)) == {1: 1.0, 2: 2.0}
 
 
-def test_varied_keys_tell_groups_apart(sizes):
+def test_groups_are_distinguished_by_their_varied_keys(sizes):
     found = labels(sizes)
 
     assert found[0] == 'ring, vector size 1 kB'

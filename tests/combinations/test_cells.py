@@ -47,7 +47,7 @@ def test_spread_features_use_every_feature():
 
 
 @pytest.mark.parametrize('name', SAMPLE)
-def test_sampled_cell_is_right_or_says_why_not(lab, name):
+def test_selected_cells_are_not_silently_wrong(lab, name):
     verdict = find_cell(name)(lab)
     assert verdict.outcome != 'wrong', verdict.detail
 

@@ -190,14 +190,14 @@ def assert_migrates(name, stored, manifest):
 
 
 @pytest.mark.slow
-def test_a_migrated_scenario_is_what_this_version_resolves(release):
+def test_a_migrated_scenario_equals_the_newly_resolved_one(release):
     for name, stored, manifest in stored_scenarios(release):
         assert_migrates(name, stored, manifest)
 
 
 @pytest.mark.slow
 @pytest.mark.parametrize('commit', ['871748b', *LATER_RELEASES])
-def test_a_migrated_scenario_with_plugins_is_what_this_version_resolves(releases, commit):
+def test_a_migrated_scenario_with_plugins_equals_the_newly_resolved_one(releases, commit):
     release = releases / commit
     shipped = json.loads((release / 'outputs' / 'resolved_with_plugins.json').read_text('utf-8'))
     for name, scenarios in shipped.items():

@@ -23,7 +23,7 @@ TABLES = {
 
 
 @pytest.mark.parametrize('case', CASES, ids=lambda path: path.stem)
-def test_a_run_is_what_it_was(case, tmp_path):
+def test_a_run_matches_its_golden_trace(case, tmp_path):
     [spec] = load(case)
     identity = Identity('0' * 12, spec.scenario.name, 'base', {}, spec.seed, spec.yaml)
     with RunFolder(tmp_path / 'run').writing(identity) as run:

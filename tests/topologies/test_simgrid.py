@@ -208,7 +208,7 @@ def test_a_large_platform_is_reduced_to_the_workers(read):
         (cluster(10**9), 'limit of 100,000 hosts'),
     ],
 )
-def test_what_is_not_modeled_or_invalid_is_rejected_by_name(read, body, message):
+def test_unsupported_or_invalid_elements_are_rejected_by_name(read, body, message):
     with pytest.raises(TopologyError, match=f'p.xml:1: .*{message}'):
         read(body)
 

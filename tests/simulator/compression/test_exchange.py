@@ -95,7 +95,7 @@ def test_gathering_sends_packets_whole(algorithm):
 
 
 @pytest.mark.parametrize('name', ['all_to_all', 'round_robin'])
-def test_sending_all_to_all_is_gathering_too(name):
+def test_gathering_with_an_all_to_all_schedule_sums_all_packets(name):
     packets = packets_of(drawn(4, 30), 'sign')
     schedule = COLLECTIVES[name](Ranks(4))
     result = gather_packets(schedule, packets)

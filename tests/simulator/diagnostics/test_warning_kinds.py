@@ -58,7 +58,7 @@ def test_option_without_effect(tmp_path):
     assert summary['doubt_kinds'] == ['no_effect']
 
 
-def test_plugin_can_return_doubts(tmp_path):
+def test_a_plugin_can_add_a_warning_under_the_old_key_doubts(tmp_path):
     from simulator.registry import CATALOGUES
 
     def wrapper(experiment):

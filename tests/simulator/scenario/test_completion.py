@@ -71,7 +71,7 @@ def test_f_defaults_to_the_number_of_byzantine_workers(written, resolved):
 @pytest.mark.parametrize(
     ('nodes', 'f'), [('fraction: 0.2', 2), ('nodes: 0..3', 4), ('count: 0', 0)]
 )
-def test_f_follows_any_way_to_give_the_byzantine_workers(nodes, f):
+def test_default_f_is_the_byzantine_count_however_it_is_specified(nodes, f):
     assert rule_of(load(text=BASE.replace('count: 3', nodes))) == {'trimmed_mean': {'f': f}}
 
 

@@ -44,13 +44,13 @@ def errors(*sets, more=''):
         ('byzantine', '{count: 1, attack: alie}', 'adversary.workers'),
     ],
 )
-def test_a_misplaced_key_is_told_a_place_that_accepts_it(key, value, destination):
+def test_the_hint_for_a_misplaced_key_names_a_section_that_accepts_it(key, value, destination):
     [message] = errors(f'{key}={value}').values()
     assert f'Move it to {destination}.' in message
     assert load_text(BASE, sets=[f'{destination}={value}'], checks=lambda _: ())
 
 
-def test_a_component_of_another_category_is_told_its_key():
+def test_the_hint_for_a_component_of_another_category_names_its_key():
     assert 'learning.simulate_as: resnet50' in errors('learning.model=resnet50')['learning.model']
     assert 'It belongs in learning.optimizer.' in errors('training=adamw')['training']
 
@@ -259,7 +259,7 @@ def test_datasets_that_are_not_bundled_say_how_to_load_them():
     assert '{leaf: {path: FILE}}' in errors('learning.data=FEMNIST')['learning.data']
 
 
-def test_a_loss_target_and_a_gpu_name_are_told_what_to_write():
+def test_hints_for_a_loss_target_and_a_gpu_name_give_the_valid_form():
     found = errors('evaluate.target={loss: 1.5}', 'cluster.device.gpu=H100')
     assert 'set `target_loss: 1.5`' in found['evaluate.target']
     assert 'as in `device: A100`' in found['cluster.device.gpu']

@@ -85,7 +85,7 @@ def test_each_worker_has_its_own_batch_size(tmp_path):
         (['cluster.stragglers={lognormal: {sigma: 0.3}}'], 'Set `rounds` or `time`'),
     ],
 )
-def test_what_needs_training_or_a_missing_cost_is_rejected(sets, message):
+def test_settings_that_need_training_or_a_missing_cost_are_rejected(sets, message):
     with pytest.raises(ScenarioError, match=message):
         load_text(SCENARIO, sets=sets)
 

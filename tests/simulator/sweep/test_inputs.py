@@ -120,7 +120,7 @@ def test_a_stale_run_is_flagged_everywhere_and_not_reused(tmp_path):
         '{huggingface: {path: data.csv, target: y}}',
     ],
 )
-def test_verify_tells_stale_runs_from_sound_ones(data, tmp_path, monkeypatch):
+def test_verify_passes_a_current_run_and_reports_a_stale_one(data, tmp_path, monkeypatch):
     if 'huggingface' in data:
         pytest.importorskip('datasets')
     np.savez('data.npz', inputs=np.eye(40), targets=np.arange(40) % 2)

@@ -169,7 +169,7 @@ def test_rushing_with_local_knowledge_sends_zeros(attacked):
         ({'diloco': {'timeout': '1 s'}}, False),  # for members that have crashed
     ],
 )
-def test_a_delay_needs_no_duration_if_there_is_a_deadline(training, has):
+def test_roles_declare_whether_workers_have_a_deadline(training, has):
     choice = KINDS.read(training)
     roles = choice.properties.roles(**choice.options)
     assert roles['workers'].has_deadline == has

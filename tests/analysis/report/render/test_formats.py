@@ -123,7 +123,7 @@ def test_a_separate_figure_contains_its_title_and_legend():
     assert canvas.bbox.contains(*box.max)
 
 
-def test_the_legend_of_a_separate_figure_is_above_the_crosses():
+def test_a_standalone_legend_does_not_cover_the_missed_target_markers():
     def draw(ax):
         crosses_above(ax, 0.5, {1: 'ring'})
         label_crosses(ax, 'target missed')

@@ -343,7 +343,7 @@ def test_a_row_names_its_attack_and_its_rule(make, tmp_path, scenarios, key, tol
     assert [*column(table, title).values()] == told
 
 
-def test_values_of_a_single_condition_name_it(make_study, tmp_path):
+def test_example_runs_are_labeled_with_their_condition(make_study, tmp_path):
     figures = {(v, n): [0.9] * 5 for v in ('mean', 'median') for n in (0, 1, 2)}
     study = make_study(figures, by='final_accuracy', vary='adversary.workers.count')
     assert study.under_which == 'At 1 Byzantine node.'

@@ -64,7 +64,7 @@ def test_with_a_tolerance_a_lone_message_is_at_most_twice_that_late(size):
     assert exact <= arrivals(fabric)[0] <= exact + 2 * 0.3
 
 
-def test_with_a_tolerance_ends_merge_and_shares_stay_fair():
+def test_a_sharing_tolerance_merges_completions_and_keeps_rates_fair():
     """The run equals an exact one whose messages carry at most one tolerance's bytes more."""
     network = Network.of(nx.path_graph(2), hosts=2, bandwidth=1e3, latency=0.0)
     sizes = np.sort(np.random.default_rng(1).uniform(10, 100, 200))

@@ -60,7 +60,7 @@ def test_routes_do_not_depend_on_how_queries_are_batched(seed, routing):
     assert one.count == len({tuple(pair) for pair in pairs.T.tolist()})
 
 
-def test_fewer_hops_win_where_latencies_tie_then_lower_nodes():
+def test_latency_ties_are_broken_by_hop_count_and_then_by_node_id():
     graph = nx.Graph([(0, 5), (5, 1), (0, 4), (4, 1), (0, 2), (2, 3), (3, 1)])
     nx.set_edge_attributes(graph, 3.0, 'latency')
     for u, v in ((0, 2), (2, 3), (3, 1)):

@@ -207,7 +207,7 @@ def problem(name, workers=3, batch=5):
 
 
 @pytest.mark.parametrize('name', MODELS)
-def test_a_worker_s_bits_do_not_depend_on_its_neighbors(name):
+def test_gradients_are_bitwise_independent_of_other_workers_in_the_stack(name):
     model, *arguments = problem(name)
     arguments[0][1] = np.nan
     together = model.losses_and_gradients(*arguments)

@@ -149,7 +149,7 @@ def test_constant_buffers_are_accepted():
     assert (by_pixel[1::2] > 0).any()
 
 
-def test_one_unit_tells_two_classes_apart():
+def test_a_single_output_unit_classifies_two_classes():
     model = build_plugin_model(lambda: nn.Linear(4, 1), Task((4,), 2))
     inputs = np.random.default_rng(0).standard_normal((50, 4)).astype(np.float32)
     parameters = np.array([1, 0, 0, 0, 0], np.float32)

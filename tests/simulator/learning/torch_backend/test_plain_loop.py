@@ -155,7 +155,7 @@ def with_clipping_hook(first=None):
 
 
 @pytest.mark.parametrize('is_lazy', [False, True])
-def test_a_hook_that_the_comparison_misses_warns_and_a_function_runs_it(is_lazy):
+def test_a_gradient_hook_warns_on_an_instance_and_runs_on_a_module_from_a_factory(is_lazy):
     def build():
         return with_clipping_hook(nn.LazyLinear(4) if is_lazy else None)
 
@@ -386,7 +386,7 @@ def test_another_loss_is_labeled_a_mean_over_batches():
     assert not evaluation((module, hardest_three), Task((4,), 3), samples, 20)[2]
 
 
-def test_a_sum_of_differently_weighted_means_is_not_taken_for_one():
+def test_a_loss_of_differently_weighted_means_is_averaged_over_batches_with_a_warning():
     def two_terms(outputs, targets):
         weights = torch.tensor([1.0] * 9 + [20.0])  # no sample of the probe has the last class
         return functional.cross_entropy(outputs, targets, weights) + outputs.square().mean()

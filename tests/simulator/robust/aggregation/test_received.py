@@ -39,7 +39,7 @@ def test_integers_become_floats():
     assert clean_vectors(np.ones((2, 2), np.float16)).dtype == np.float32
 
 
-def test_stacking_leaves_values_uncleaned():
+def test_stack_vectors_does_not_replace_nan():
     vectors = np.array([[np.nan, 1.0]])
     assert stack_vectors(vectors) is vectors
 

@@ -31,7 +31,7 @@ def test_tolerances_are_the_published_ones(name, n):
     assert RULES[name].tolerance(n) == largest
 
 
-def test_the_mean_tolerates_no_attacker_and_shows_it():
+def test_the_mean_has_tolerance_zero_and_propagates_nan():
     assert mean.tolerance(100) == 0
     assert np.isnan(mean(np.array([[np.nan], [1.0]]))).all()
 

@@ -95,7 +95,7 @@ def test_no_plan_is_an_error_with_the_reason(file, sets, expected):
 
 
 @pytest.mark.slow
-def test_the_shipped_best_plan_is_what_the_search_finds():
+def test_the_search_finds_the_shipped_best_plan():
     path = Path(__file__).parents[4] / 'scenarios' / 'parallelism' / 'llama3_70b.yaml'
     [best] = best_plans(load_open_scenario(path), 1)[0].ranking
     shipped = load(path)[0].scenario

@@ -216,7 +216,7 @@ def test_a_wrong_declaration_is_rejected(declaration, problem):
         algorithm(**declaration)(with_function)
 
 
-def test_an_own_option_wins_over_a_synonym_of_a_shared_one(simulate):
+def test_a_custom_option_takes_precedence_over_an_alias_of_a_shared_option(simulate):
     seen = set()
 
     @algorithm
