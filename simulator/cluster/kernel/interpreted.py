@@ -21,6 +21,7 @@ class _View:
     """An array or a record, whose elements or fields are read and written in place."""
 
     __slots__ = ('_data',)
+    _data: Any
 
     def __init__(self, data: Any):
         object.__setattr__(self, '_data', data)
@@ -70,7 +71,7 @@ def entry(function: Callable[..., Any]) -> Callable[..., Any]:
 
 def _array_at(address: int, length: int, dtype: np.dtype[Any]) -> NDArray[Any]:
     memory = (c_char * int(length * dtype.itemsize)).from_address(int(address))
-    return np.frombuffer(memory, dtype)
+    return np.frombuffer(memoryview(memory), dtype)
 
 
 def world_at(address: int) -> Any:
