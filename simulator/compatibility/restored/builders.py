@@ -42,7 +42,7 @@ def learning_of(
 
 
 def grouped_cluster(
-    deployment: Deployment, graph: nx.Graph[int]
+    self: Deployment, graph: nx.Graph[int]
 ) -> tuple[nx.Graph[int], Network, Devices]:
     """Return the cluster description with each worker's GPUs merged into one device."""
-    return deployment.grouping.apply(graph)
+    return self.grouping.apply(graph)
