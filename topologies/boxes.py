@@ -75,8 +75,8 @@ def gpu_nodes(
         Maximum rate of a node or server in each direction under `cluster.transport: tcp`, over all
         its cards. Replace it with the rate that you have measured, such as with iperf.
     colocate_servers : bool
-        Run the servers on the GPU nodes, assigned in turn. Each then shares its node's network
-        cards, has an intra-node link like a GPU, and fails with its node.
+        Run the servers on the GPU nodes, assigned in turn. Each has an intra-node link like a GPU,
+        and fails with its node. It shares the node's network cards, which form one bonded link.
 
     Returns
     -------
@@ -122,7 +122,8 @@ def gpu_nodes(
         latency=intra_node_latency,
         intra_node=True,
     )
-    is_shared = nic == 'per_node' or nics < gpus_per_node
+    # A server on a node is not tied to one GPU's card, so it needs the bond to use them all.
+    is_shared = nic == 'per_node' or nics < gpus_per_node or colocate_servers
     ports = range(hosts, network) if is_shared else range(workers)
     ports_per_node = 1 if is_shared else gpus_per_node
     bond = {} if nics == ports_per_node else {'scale': nics / ports_per_node}

@@ -314,6 +314,14 @@ def test_colocated_servers_share_the_cards_of_their_machines(simulate, machines,
     assert simulate(topology).seconds == approx(ROUNDS * (3 + 2 * one_way))
 
 
+@pytest.mark.parametrize('worker_per_node', [False, True])
+@pytest.mark.parametrize(('nic', 'cards'), [(3, 3), (4, 4), ('per_gpu', 4), (8, 8)])
+def test_colocated_servers_use_all_cards_of_their_machines(simulate, nic, cards, worker_per_node):
+    topology = nodes(servers=2, colocate_servers=True, nic=nic)
+    seconds = simulate(topology, worker_per_node=worker_per_node).seconds
+    assert seconds == approx(ROUNDS * (3 + 2 * 0.5 / cards))
+
+
 def test_pushes_and_pulls_of_colocated_servers_compete_for_the_cards(step):
     topology = nodes(workers=16, servers=4, colocate_servers=True)
     ring = 2 * 3 / 4 * 8  # each card carries as much as in a ring all-reduce
