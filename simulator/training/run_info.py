@@ -20,6 +20,7 @@ from simulator.training.scale import ELEMENT, Scale
 
 if TYPE_CHECKING:
     from simulator.cluster.networking.routes import RouteTable
+    from simulator.training.machines.grouping import NodeGrouping
     from simulator.training.plans.deployment import Deployment
 
 __all__ = ['ELEMENT', 'RunInfo', 'Scale', 'nodes_with']
@@ -51,6 +52,13 @@ class RunInfo:
     plans: dict[Any, Any] = field(default_factory=dict, compare=False)  # see `Collective.of`
     optimizer: Choice | None = None  # the scenario's `learning.optimizer`
     deployment: Deployment | None = None  # with `parallelism`: the GPUs of each worker
+    node_grouping: NodeGrouping | None = None  # the same with `cluster.worker_per_node`
+
+    @property
+    def physical_network(self) -> Network | None:
+        """The links as they are built, whereas `network` pools those of a worker's GPUs."""
+        grouping = self.deployment or self.node_grouping
+        return grouping.network if grouping else self.network
 
     @cached_property
     def hosts(self) -> list[int]:

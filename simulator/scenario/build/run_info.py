@@ -52,6 +52,7 @@ class _LazyRunInfo(RunInfo):
     network = _lazy(lambda setup: setup.cluster.network)
     devices = _lazy(lambda setup: setup.cluster.devices)
     deployment = _lazy(lambda setup: setup.cluster.deployment)
+    node_grouping = _lazy(lambda setup: setup.cluster.node_grouping)
     plans = _lazy(lambda setup: {} if setup.cluster.plans is None else setup.cluster.plans)
     link_settings = _lazy(lambda setup: setup.link_settings)
     model = _lazy(lambda setup: setup.learning and setup.learning.model)

@@ -33,10 +33,16 @@ def unsummed_vectors(runtime: Runtime) -> Iterator[str]:
     is_bottleneck = card_load >= MIN_CARD_LOAD and compute_load <= MAX_COMPUTE_LOAD
     if not is_bottleneck or not any(_sends_per_gpu(runtime, gpus) for gpus in nodes[:2]):
         return
+    rule = runtime.settings.aggregation
+    caveat = (
+        f' With it, {rule.name} gets only {len(nodes)} vectors, so its `f` and the attackers count '
+        'nodes, and you may need more nodes.'
+    )
     yield Diagnostic(
         'Every GPU of a node sends its own vector over the network, and a network card is the '
         f'bottleneck: it transmits for {100 * card_load:.0f} % of the time. Real systems first sum '
-        'within each node. Set `cluster.worker_per_node: true` to make each node one worker.',
+        'within each node. Set `cluster.worker_per_node: true` to make each node one worker.'
+        + ('' if rule.properties.is_mean else caveat),
         'unsummed_vectors',
     )
 

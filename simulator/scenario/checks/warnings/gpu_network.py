@@ -21,7 +21,7 @@ ASSUMES_RDMA = 'The times assume RDMA between GPU nodes, such as InfiniBand or R
 
 def gpu_network_warnings(cluster: Cluster, info: RunInfo) -> Iterator[str]:
     """Yield a warning for an unstated number of cards, and for constants that the run ignores."""
-    graph, network, options = info.graph, info.network, cluster.topology.options
+    graph, network, options = info.graph, info.physical_network, cluster.topology.options
     if graph is None or network is None or 'nic' not in options:
         return
     key = f'cluster.topology.{cluster.topology.name}'
@@ -72,7 +72,8 @@ def note_network_assumptions(summary: dict[str, Any], experiment: Experiment) ->
     """Append the `network_assumptions` of a run to the sentences on its expected error."""
     cluster = experiment.cluster
     if cluster.fabric.links['bytes'].any() or experiment.deployment is not None:
-        network = experiment.deployment.network if experiment.deployment else cluster.network
+        grouping = experiment.deployment or experiment.node_grouping
+        network = grouping.network if grouping else cluster.network
         if sentences := network_assumptions(cluster.graph, network):
             details = summary.get('parallelism') or summary.get('collective') or summary
             details['margins'] = [*details.get('margins', ()), *sentences]

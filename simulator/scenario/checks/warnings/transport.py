@@ -123,7 +123,7 @@ def _warn_of_high_rate(info: RunInfo, network: Network, tcp: TcpModel) -> None:
     """Warn if two hosts can exceed the rates that TCP was validated at, by a wide margin."""
     if any(data.get('tcp_limit') for data in network.attributes.values()):
         return  # the topology limits each machine to what its software achieves
-    bandwidth = (info.deployment.network if info.deployment else network).bandwidth
+    bandwidth = (info.physical_network or network).bandwidth
     if bandwidth[tcp.links].max(initial=0.0) <= MAX_TCP_RATE:
         return
     hosts = np.array(spread_evenly(network.hosts, MAX_SAMPLED_HOSTS))

@@ -55,6 +55,19 @@ def test_summed_vectors_and_idle_cards_raise_no_warning(run, sets):
     assert 'unsummed_vectors' not in run(*sets)['warning_kinds']
 
 
+def test_the_advice_states_how_many_vectors_a_robust_rule_would_get(run):
+    [message] = [text for text in run(MEDIAN)['warnings'] if 'cluster.worker_per_node' in text]
+    assert 'median gets only 2 vectors' in message
+
+
+@pytest.mark.parametrize('per_node', ['false', 'true'])
+def test_the_stated_cards_are_the_physical_ones(run, per_node):
+    """Four cards of 100 MB/s have 0.8 Gb/s each."""
+    summary = run(f'{NODES}.nic=null', f'cluster.worker_per_node={per_node}')
+    assert '4 cards of 0.8 Gb/s, or 3.2 Gb/s in total' in ' '.join(summary['warnings'])
+    assert '4 network cards, with 3.2 Gb/s in total' in ' '.join(summary['margins'])
+
+
 def about_the_algorithm(messages):
     return [text for text in messages if 'The run uses the pattern' in text]
 
