@@ -10,23 +10,21 @@ import math
 import tempfile
 import warnings
 from itertools import combinations
-from pathlib import Path
 
 import click
-import pandas as pd
 
 import bosphorus
 from simulator.cluster.devices.presets import preset_name
 from simulator.diagnostics.errors import BosphorusError
 from simulator.registry import PROFILES
-
-MEASURED = Path(__file__).with_suffix('.csv')
+from tests.validation.gpu_table import MEASURED, TableError, read_rows
 
 SETTING = [
     *('cluster', 'model', 'gpus', 'gpus_per_machine', 'transport'),
     *('network_gbit_per_s_per_machine', 'batch_per_gpu', 'arithmetic'),
 ]
 ALGORITHM = ['exchange', 'overlaps_backward', 'compressor', 'compressor_setting']
+TABLE_FILE = click.Path(exists=True, dir_okay=False)
 MIN_GAP = 0.1  # between the measured times of a pair
 
 OLDEST_PRESET = 'v100'  # for a GPU without a preset; its measured step replaces the preset's speed
@@ -40,13 +38,6 @@ FAMILIES = {
     'servers': 'Parameter servers',
     'gossip': 'Gossip',
 }
-
-
-def read_rows(path=MEASURED):
-    """Return the rows of a table that have no `problem`. An empty cell is an empty string."""
-    rows = pd.read_csv(path).astype(object)
-    rows = rows.where(rows.notna(), '')
-    return rows[rows['problem'] == '']
 
 
 def cluster_of(row):
@@ -267,11 +258,14 @@ def score(rows):
 
 
 @click.command(help=__doc__)
-@click.argument('path', metavar='[TABLE.csv]', type=click.Path(exists=True), default=MEASURED)
+@click.argument('path', metavar='[TABLE.csv]', type=TABLE_FILE, default=MEASURED)
 @click.option('--where', help='Use only the rows that match a pandas query, such as "gpus > 8".')
 @click.option('--rows', 'lists_rows', is_flag=True, help='Also print the result of each row.')
 def main(path, where, lists_rows):
-    rows = read_rows(path)
+    try:
+        rows = read_rows(path)
+    except TableError as error:
+        raise click.UsageError(str(error)) from None
     rows = rows.query(where) if where else rows
     if rows.empty:
         raise click.UsageError('No row without a `problem` is selected.')

@@ -20,6 +20,46 @@ def test_table_has_103_usable_rows_with_45_pairs():
     assert gpu_clusters.ranked_pairs(exact.assign(predicted=1 / measured)) == (0, 45)
 
 
+@pytest.mark.parametrize(
+    ('separator', 'decimal', 'encoding'),
+    [(',', '.', 'utf-8-sig'), (';', ',', 'cp1252'), ('\t', '.', 'utf-16')],
+)
+def test_table_saved_by_a_spreadsheet_gives_the_same_rows(tmp_path, separator, decimal, encoding):
+    table = pd.read_csv(gpu_clusters.MEASURED).assign(note='5 µs')
+    table['overlaps_backward'] = table['overlaps_backward'].map({'yes': 'TRUE', 'no': 'FALSE'})
+    table['compressor'] = table['compressor'].str.capitalize()
+    table['transport'] = table['transport'].str.upper() + ' '
+    text = table.to_csv(index=False, sep=separator, decimal=decimal, lineterminator='\r\n')
+    path = tmp_path / 'table.csv'
+    path.write_bytes(f'{text}{separator * 30}\r\n'.encode(encoding))
+    assert gpu_clusters.read_rows(path).drop(columns='note').equals(ROWS.drop(columns='note'))
+
+
+@pytest.mark.parametrize(
+    ('column', 'value', 'message'),
+    [
+        ('gpus', None, 'Missing columns: gpus'),
+        ('measured_step_s', '', 'table.csv:2: `measured_step_s` must be a positive number'),
+    ],
+)
+def test_invalid_table_is_rejected_with_its_line_and_column(tmp_path, column, value, message):
+    rows = ROWS.drop(columns=column) if value is None else ROWS.assign(**{column: value})
+    rows.to_csv(tmp_path / 'table.csv', index=False)
+    result = CliRunner().invoke(gpu_clusters.main, [str(tmp_path / 'table.csv')])
+    assert result.exit_code == 2
+    assert message in result.output
+
+
+@pytest.mark.parametrize(
+    ('column', 'value', 'default'),
+    [('exchange', 'tree', 'ring'), ('overlaps_backward', 'partly', 'no'), ('servers', 'n/a', '')],
+)
+def test_unknown_setting_is_reported_and_gets_its_default(tmp_path, capsys, column, value, default):
+    ROWS[:1].assign(**{column: value}).to_csv(tmp_path / 'table.csv', index=False)
+    assert gpu_clusters.read_rows(tmp_path / 'table.csv')[column].tolist() == [default]
+    assert f'table.csv:2: `{column}` must be' in capsys.readouterr().err
+
+
 def test_quantiles_are_those_of_the_absolute_errors():
     errors = pd.DataFrame({'error': [-0.1, 0.2, -0.3, 0.4, 0.5, 0.6, 0.7, 0.8, -0.9, math.inf]})
     assert gpu_clusters.quantiles(errors) == pytest.approx((55, 90))
