@@ -45,6 +45,7 @@ from simulator.seeds import WatchedSeeds, collect_streams
 from simulator.signatures.calls import collect_result_warnings
 from simulator.training import Experiment
 from simulator.training.diagnosis.convergence import warn_about_schedule, warn_about_training
+from simulator.training.diagnosis.warmup import WarmupCheck
 from simulator.training.journal.diagnostics import Diagnostics
 from simulator.training.outputs import OF_GRADIENTS
 from simulator.training.prediction.approximate import approximate_names
@@ -133,6 +134,7 @@ def _attempt(
         warn_of_ineffective_settings(scenario, experiment.info)
         warn_of_limitations(setup, experiment.info)
 
+        warmup = WarmupCheck(experiment.scoreboard)
         metrics = _simulate(scenario, experiment, resumption, warnings, overflows, streams)
         randomness = randomness_notes(scenario, experiment, seeds)
         note(folder, **randomness, **lineage_notes(experiment.privacy))
@@ -140,6 +142,8 @@ def _attempt(
         summary = experiment.scoreboard.summary()
 
         _diagnose(scenario, experiment, metrics)
+        if scenario.timing_only and scenario.parallelism is None and not scenario.cluster.faults:
+            warmup.warn(is_lockstep=scenario.training.properties.model_copies == 'same')
         summary |= transport_summary(scenario, experiment)  # may warn
 
     summary = _record(folder, scenario, experiment, summary, metrics)

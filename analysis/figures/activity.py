@@ -102,7 +102,8 @@ def lanes(run: Run) -> list[int]:
 
 def _row_name(g: Group, role: str, roles: int, devices: int | None) -> str:
     if devices is not None:
-        return f'{g.label}\n' + count(str(devices), f'{role or "host"}s')
+        in_use = count(str(devices), f'{role or "host"}s')
+        return in_use if g.label == in_use else f'{g.label}\n{in_use}'
     return f'{g.label}\n{role or "host"}s' if roles > 1 else g.label
 
 

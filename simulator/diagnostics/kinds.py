@@ -265,6 +265,10 @@ KINDS_BY_TOPIC: dict[str, dict[str, Kind]] = {
             'The run never ends unless it reaches its target.',
             'Add `rounds`, `epochs` or `time` to `stop`.',
         ),
+        'short_run': Kind(
+            'The first or last round distorts the throughput of a timing-only run.',
+            'Increase `stop.rounds` or `stop.time`.',
+        ),
         'repeated_run': Kind(
             'The run was simulated twice to find the roles of its servers.',
             'Declare them with `@algorithm(roles=...)`.',

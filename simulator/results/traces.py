@@ -321,6 +321,7 @@ OPTIONAL_SUMMARY: Final[dict[str, str]] = {
     'all_reduce_algorithm': 'the pattern that ran, if the exchange could not follow `algorithm`',
     'compression_down_ratio': 'compression ratio of the vectors that servers send',
     'overflows': 'finite values that overflowed when sent in half precision, by format',
+    'tcp_node_limit': "bytes/s of `tcp_bandwidth`, if it is below the rate of a node's cards",
     'tcp_limits': "fraction of the busiest TCP connections' time at each limit, such as window",
     'tcp_slowdown': 'how many times slower TCP would be on long routes, if it is much slower',
     'diverged': 'round of the first evaluation at which the model was not finite',

@@ -12,7 +12,7 @@ from tests.combinations.exact import SAME, check_same, check_unchanged
 from tests.combinations.exemptions import exemption_for, expected_warnings
 from tests.combinations.refusals import failing_if_refused
 from tests.combinations.subjects import SPECIAL_CASES, SUBJECTS
-from tests.combinations.timing import TIMING_ATTACKS
+from tests.combinations.timing import TIMING_FEATURES
 
 # These checks run without features, and with this many single features per subject.
 UNCHANGED_PER_SUBJECT = 2
@@ -59,7 +59,7 @@ def list_cells(size, names=SUBJECTS):
     """
     cells = {}
     for name in names:
-        for features in feature_sets(size, SUBJECTS[name], among=FEATURES | TIMING_ATTACKS):
+        for features in feature_sets(size, SUBJECTS[name], among=FEATURES | TIMING_FEATURES):
             cells[f'optimum/{name}/{label(features)}'] = optimum_cell(name, features)
         if size < 2:
             cells |= unchanged_cells(name, size) | same_cells(name, size)

@@ -8,7 +8,7 @@ ALL = {*SUBJECTS, *SPECIAL_CASES}
 LINEAR = {'push_sum', 'complete_push_sum', 'gradient_tracking'}  # they conserve exact sums
 RULES_WITH_F = {'trimmed_mean', 'attacker', 'attacker_training'}
 RULES = RULES_WITH_F | {'wide_clipping'}
-COMPRESSION = {'qsgd', 'random_k', 'top_k', 'ef21', 'biased_top_k', 'powersgd'}
+COMPRESSION = {'qsgd', 'random_k', 'top_k', 'ef21', 'biased_top_k', 'powersgd', 'compression_times'}
 DATA_ATTACKS = ('label_flip', 'backdoor', 'model_replacement', 'dba', 'neurotoxin')
 DIRECTED_OVERLAYS = {'overlays.directed_ring', 'overlays.exponential', 'overlays.random_out'}
 TOO_FEW_VECTORS = 'requires n >= 2f + 1'
@@ -26,7 +26,7 @@ REFUSALS = [
     (Cells({'pairwise', *LINEAR}, RULES), 'does not support `aggregation`'),
     (Cells(LINEAR, COMPRESSION), 'does not support `compression`'),
     (Cells({'merge', 'scatter', 'streaming'}, {'ef21'}), 'one estimate per sender'),
-    (Cells({'merge'}, {'qsgd'}), 'sends quantized codes'),
+    (Cells({'merge'}, {'qsgd', 'compression_times'}), 'sends quantized codes'),
     (
         Cells({'sharded', 'replicas', 'scatter', 'streaming', 'decoupled'}, {'powersgd'}),
         'requires whole layers',

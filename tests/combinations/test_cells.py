@@ -12,6 +12,8 @@ from tests.combinations.subjects import SUBJECTS
 
 SAMPLE = [
     'optimum/all_reduce/powersgd',
+    'optimum/bsp/compression_times',
+    'optimum/dpsgd/measured_step',
     'optimum/choco/stragglers',
     'optimum/diloco/momentum',
     'optimum/fednova/epochs',

@@ -12,7 +12,7 @@ from tests.combinations.cells import feature_sets
 from tests.combinations.exemptions import EXEMPTIONS, WARNINGS
 from tests.combinations.refusals import REFUSALS, failing_if_refused
 from tests.combinations.subjects import SPECIAL_CASES, SUBJECTS
-from tests.combinations.timing import TIMING_ATTACKS
+from tests.combinations.timing import TIMING_FEATURES
 
 LEARNERS = [
     name
@@ -33,7 +33,6 @@ OPTIONS_NOT_TESTED = {
     'It places the parts of a split model, which does not change the gradient.': {
         *('schedule', 'layers', 'devices', 'neighbors', 'split', 'gather', 'data_parallel'),
     },
-    'It changes only how long a compressor takes.': {'encode_time', 'decode_time'},
     'It changes when the buckets of `buckets` are sent.': {'bucket_cap_mb', 'bucket_timing'},
     'It selects the behavior of earlier releases, which `tests/papers` checks.': {
         *('divide_by', 'normalize'),
@@ -59,7 +58,7 @@ def test_every_category_is_tested_or_has_a_reason():
 def test_every_option_is_set_in_some_cell_or_has_a_reason(tmp_path: Path):
     covered = set()
     for subject in (SUBJECTS | SPECIAL_CASES).values():
-        for features in feature_sets(1, subject):
+        for features in feature_sets(1, subject, among=FEATURES | TIMING_FEATURES):
             [options] = set_up(subject, features, QUICK).scenario(tmp_path)['training'].values()
             covered |= options.keys()
     options = {
@@ -73,7 +72,7 @@ def test_every_option_is_set_in_some_cell_or_has_a_reason(tmp_path: Path):
 
 def test_exemptions_name_existing_subjects_and_features():
     labels = {f'{kind}.{name}' for kind in components.TESTED_IN for name in CATALOGUES[kind]}
-    labels |= TIMING_ATTACKS.keys()
+    labels |= TIMING_FEATURES.keys()
     for cells, _ in EXEMPTIONS + WARNINGS + REFUSALS:
         assert cells.subjects <= SUBJECTS.keys() | SPECIAL_CASES.keys()
         assert cells.features | (cells.together_with or set()) <= FEATURES.keys() | labels

@@ -1,7 +1,11 @@
-"""Attacks on timing, as features. `bosphorus check` does not hold custom algorithms to them."""
+"""Attacks on timing and measured times, as features.
 
-from simulator.contracts.optimum.features import Feature
+`bosphorus check` does not hold custom algorithms to them.
+"""
+
+from simulator.contracts.optimum.features import NOISY, Feature
 from simulator.contracts.optimum.problem import WORKERS
+from simulator.contracts.optimum.setup import BATCH
 
 
 def add_attack(setup, attack):
@@ -30,6 +34,22 @@ def rush(setup):
     setup.vary_problem(shared=True)
 
 
+def measured_step(setup):
+    """State the measured throughput of every worker, which is one batch per second."""
+    measured = {'samples_per_second': BATCH / setup.second}
+    devices = {worker: dict(measured) for worker in range(WORKERS)}
+    for worker, slowdown in setup.slowdowns.items():
+        devices[worker]['samples_per_second'] /= slowdown
+    setup.slowdowns = {}
+    setup.cluster['overrides'] = {'devices': devices}
+
+
+def compression_times(setup):
+    """Compress with unbiased quantization, and state the times to encode and to decode."""
+    times = {'encode_time': setup.seconds(0.1), 'decode_time': setup.seconds(0.01)}
+    setup.options |= {'compression': ['qsgd'], **times}
+
+
 def can_be_attacked(subject):
     return not subject.properties.splits_model
 
@@ -38,3 +58,10 @@ TIMING_ATTACKS = {
     enable.__name__: Feature(enable.__name__, 'timing', enable, needs=can_be_attacked)
     for enable in (delay, flood, rush)
 }
+MEASURED_TIMES = {
+    'measured_step': Feature('measured_step', 'device', measured_step),
+    'compression_times': Feature(
+        'compression_times', 'compression', compression_times, option='encode_time', rounds=NOISY
+    ),
+}
+TIMING_FEATURES = TIMING_ATTACKS | MEASURED_TIMES

@@ -15,8 +15,12 @@ from analysis.report.study import Study
 from simulator.compatibility.effects import lookup
 
 _NODE_LIMIT: Final = 'cluster.topology.gpu_nodes.tcp_bandwidth'
+_NODE_REMEDY: Final = (
+    'Fewer bytes, RDMA or more `tcp_bandwidth` would help; faster links would not.'
+)
 _LIMITS: Final = {
     'link': ('the link rate', 'Faster links or fewer bytes would help; a larger window would not.'),
+    'node': ('the TCP rate of a machine', _NODE_REMEDY),
     'window': ('the TCP window', 'More `streams` or a larger `window` would help.'),
     'loss': ('packet loss', 'More `streams` or `congestion: bbr` would help.'),
     'slow_start': ('slow start', 'More `streams` or `restart_after_idle: false` would help.'),
@@ -65,9 +69,10 @@ def _main_limits(study: Study) -> dict[str, dict[Group, float]]:
     by_limit = defaultdict[str, dict[Group, float]](dict)
     for group in study.groups:
         if runs := [limits for run in group.runs if (limits := run.summary.get('tcp_limits'))]:
-            fractions = {limit: fmean(run[limit] for run in runs) for limit in _LIMITS}
+            fractions = {limit: fmean(run[limit] for run in runs) for limit in runs[0]}
             main = max(fractions, key=fractions.__getitem__)
-            by_limit[main][group] = fractions[main]
+            is_node = main == 'link' and 'tcp_node_limit' in group.first.summary
+            by_limit['node' if is_node else main][group] = fractions[main]
     return by_limit
 
 

@@ -527,14 +527,14 @@ def _margins(study: Study) -> str:
         summary = group.first.summary
         details = summary.get('parallelism') or summary.get('collective') or summary
         for sentence in details.get('margins', ()):
-            variants.setdefault(sentence, []).append(group.first.variant)
+            variants.setdefault(sentence.replace('`', ''), []).append(group.first.variant)
     everyone = {group.first.variant for group in study.groups}
     sentences = [
         sentence if set(names) == everyone else f'{", ".join(dict.fromkeys(names))}: {sentence}'
         for sentence, names in variants.items()
     ]
     if len(sentences) > MAX_MARGINS:
-        sentences[MAX_MARGINS:] = ['The summary of each run lists further `margins`.']
+        sentences[MAX_MARGINS:] = ['The summary of each run lists further margins.']
     return ' '.join(sentences)
 
 

@@ -26,6 +26,10 @@ COMPRESSION_ERROR = (
     'The time of compression can be wrong by a factor of 3; `encode_time` and `decode_time` state '
     'measured times.'
 )
+COMPRESSION_WITHOUT_PRESET = (
+    'Without a GPU preset, the time of compression can be far too short; `encode_time` and '
+    '`decode_time` state measured times.'
+)
 
 
 def margin_summary(scenario: Scenario, info: RunInfo) -> dict[str, Any]:
@@ -56,8 +60,13 @@ def _step_notes(scenario: Scenario) -> list[str]:
 def _compression_notes(scenario: Scenario) -> Iterator[str]:
     options = scenario.training.options
     compresses = options.get('compression') or options.get('compression_down')
-    if scenario.cluster.device.preset and compresses and options.get('encode_time') is None:
+    if not compresses or options.get('encode_time') is not None:
+        return
+    device = scenario.cluster.device
+    if device.preset:
         yield COMPRESSION_ERROR
+    elif device.is_measured and device.profile is None:
+        yield COMPRESSION_WITHOUT_PRESET
 
 
 def _fullest_device(scenario: Scenario, info: RunInfo) -> tuple[float, float] | None:

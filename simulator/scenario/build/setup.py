@@ -26,7 +26,11 @@ from simulator.scenario.build.cluster import (
 from simulator.scenario.build.deployment import group_gpus, worker_gpus
 from simulator.scenario.build.learning import build_model, load_and_partition, load_dataset
 from simulator.scenario.build.run_info import describe_run
-from simulator.scenario.build.speeds import measured_sections, with_measured_speeds
+from simulator.scenario.build.speeds import (
+    measured_sections,
+    with_measured_speeds,
+    with_vector_speeds,
+)
 from simulator.scenario.schema import Scenario
 from simulator.seeds import Seeds
 from simulator.training import RunInfo
@@ -97,10 +101,12 @@ class RunSetup:
     def model_hardware(self) -> ClusterSetup:
         """`hardware` with the speeds at which its devices train the model of this run."""
         cluster, learning = self.scenario.cluster, self.scenario.learning
+        devices = with_vector_speeds(self.hardware.devices, self.scenario)
+        hardware = self.hardware._replace(devices=devices)
         if learning is None or not any(measured_sections(cluster)):
-            return self.hardware
-        devices = with_measured_speeds(self.hardware, cluster, learning, self.model)
-        return self.hardware._replace(devices=devices)
+            return hardware
+        devices = with_measured_speeds(hardware, cluster, learning, self.model)
+        return hardware._replace(devices=devices)
 
     @cached_property
     def cluster(self) -> ClusterSetup:

@@ -86,6 +86,23 @@ def measured_sections(cluster: Cluster) -> Iterator[tuple[tuple[str, ...], WithP
             yield (*place, key), section
 
 
+def with_vector_speeds(devices: Devices, scenario: Scenario) -> Devices:
+    """Return the devices, with the sustained speed of their presets for work on vectors.
+
+    A `preset_speed` applies only to the model and the batch size for which it was predicted.
+    """
+    cluster, learning = scenario.cluster, scenario.learning
+    if learning is None or learning.simulate_as is None or not predicted_presets(scenario):
+        return devices
+    is_float32 = learning.simulate_as().precision == 'float32'
+    speeds = devices.speed.copy()
+    for section in (cluster.device, *cluster.overrides.devices.values()):
+        if has_preset_speed(scenario, section) and (gpu := section.device_profile()):
+            sustained = section.float32_speed() if is_float32 else gpu.sustained_flops
+            speeds[devices.speed == section.speed] = sustained
+    return replace(devices, vector_speed=speeds)
+
+
 def with_measured_speeds(
     hardware: ClusterSetup, cluster: Cluster, learning: Learning, model: Model
 ) -> Devices:
@@ -100,7 +117,8 @@ def with_measured_speeds(
         throughputs /= MULTI_GPU_SLOWDOWN
     is_measured = ~np.isnan(throughputs)
     speed = np.where(is_measured, throughputs * sample_flops(learning, model), devices.speed)
-    return replace(devices, speed=speed, vector_speed=devices.speed, measured=is_measured)
+    vector_speed = devices.speed if devices.vector_speed is None else devices.vector_speed
+    return replace(devices, speed=speed, vector_speed=vector_speed, measured=is_measured)
 
 
 def sample_flops(learning: Learning, model: Model) -> float:

@@ -16,7 +16,8 @@ PLACEHOLDER: Mapping[str, Any] = {**_PROXY, 'optimizer': {'sgd': {'lr': 0.01}}, 
 """Placeholder data and model for timing-only runs. Their results are not reported."""
 
 LOCKSTEP_ROUNDS = 2  # if every round ends with the same model everywhere, all take equally long
-DEFAULT_ROUNDS = 20  # otherwise the first one differs, and must not dominate
+DEFAULT_ROUNDS = 20  # otherwise they differ, and none must dominate
+RANDOM_LINK_KEYS = ('jitter', 'loss', 'message_loss')
 
 
 def effective_keys(*, has_plan: bool) -> tuple[str, ...]:
@@ -53,7 +54,8 @@ def with_defaults(scenario: Any, standardize: Callable[[Any], Mapping[str, Any]]
             )
     if has_plan:
         return {**scenario, 'learning': {**learning, **PLACEHOLDER}}
-    rounds = LOCKSTEP_ROUNDS if training.model_copies == 'same' else DEFAULT_ROUNDS
+    is_lockstep = training.model_copies == 'same' and not _has_random_links(scenario.get('cluster'))
+    rounds = LOCKSTEP_ROUNDS if is_lockstep else DEFAULT_ROUNDS
     stop = {} if _has_disturbances(scenario) else {'stop': {'rounds': rounds}}
     return {**stop, **scenario, 'learning': {'optimizer': 'adam', **learning, **_PROXY}}
 
@@ -71,3 +73,11 @@ def _has_disturbances(scenario: Mapping[str, Any]) -> bool:
     if not isinstance(cluster, Mapping):
         return False
     return bool(cluster.get('faults')) or cluster.get('stragglers', 'none') != 'none'
+
+
+def _has_random_links(section: Any) -> bool:
+    """Return whether a link anywhere in *section* delays or loses messages at random."""
+    return isinstance(section, Mapping) and any(
+        bool(value) if key in RANDOM_LINK_KEYS else _has_random_links(value)
+        for key, value in section.items()
+    )

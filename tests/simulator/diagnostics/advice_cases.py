@@ -610,6 +610,11 @@ def augmented_test_set(followed):
 changed(
     'unbounded_run', {'stop': {'accuracy': 0.9}}, {'stop': {'accuracy': 0.9, 'rounds': 9}}, check
 )
+changed(
+    'short_run',
+    {'learning': {'simulate_as': 'vgg16'}, 'training': {'parameter_server': {'sync': 'asp'}}},
+    {'stop.rounds': 20},
+)
 
 
 @case('repeated_run')

@@ -60,9 +60,57 @@ def test_costs_equal_those_of_a_run_that_trains(tmp_path, training):
     sets = f'training={training}', 'stop.rounds=3'
     timed = summary_of(tmp_path / 'timed', *sets)
     trained = summary_of(tmp_path / 'trained', *sets, *TRAINED)
-    assert not timed.get('warnings')
+    assert set(timed.get('warning_kinds', ())) <= {'short_run'}
     for key in ('simulated_seconds', 'bytes', 'samples'):
         assert timed[key] == pytest.approx(trained[key], rel=0.01)
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize('options', ['{buckets: 8}', '{sync: asp}'])
+def test_a_run_that_its_first_round_distorts_warns_but_the_default_does_not(tmp_path, options):
+    training = f'training={{parameter_server: {options}}}'
+    short = summary_of(tmp_path / 'short', training, 'stop.rounds=2')
+    default = summary_of(tmp_path / 'default', training)
+    assert short['simulated_seconds'] / 2 > 1.1 * default['simulated_seconds'] / 20
+    assert short['warning_kinds'] == ['short_run']
+    assert not default.get('warnings')
+
+
+def test_a_round_that_the_time_limit_cuts_off_warns(tmp_path):
+    step = 64 / 200 + 2 * 3 / 4 * GRADIENT_BYTES / 1.25e9
+    [warning] = summary_of(tmp_path, f'stop.time={2.5 * step} s')['warnings']
+    assert '20 % lower' in warning
+
+
+@pytest.mark.parametrize(
+    'setting',
+    [
+        'cluster.link.jitter={exponential: {mean: 1 ms}}',
+        'cluster.overrides.links={0-5: {message_loss: 0.02}}',
+    ],
+)
+def test_random_links_are_averaged_over_more_rounds(setting):
+    [spec] = load_text(SCENARIO, sets=[setting])
+    assert spec.scenario.stop.rounds == 20
+
+
+@pytest.mark.slow
+def test_the_time_of_a_rule_on_a_preset_does_not_depend_on_the_batch_size(tmp_path):
+    def seconds(rule, batch_size):
+        scenario = SCENARIO.replace('{samples_per_second: 200}', 'A100')
+        sets = f'training.all_reduce.aggregation={rule}', f'learning.batch_size={batch_size}'
+        [spec] = load_text(scenario, sets=[*sets, 'learning.simulate_as=resnet50'])
+        folder = tmp_path / f'{len(rule)}-{batch_size}'
+        with RunFolder(folder).writing(Identity('0' * 12, 'a', 'base', {}, 0, '')):
+            return execute(spec, folder)['simulated_seconds']
+
+    small, large = (seconds('{krum: {f: 0}}', size) - seconds('median', size) for size in (1, 64))
+    assert small == pytest.approx(large, rel=1e-3)
+
+
+def test_compression_without_a_preset_states_that_its_time_is_not_that_of_a_gpu(tmp_path):
+    [margin] = summary_of(tmp_path, 'training.all_reduce.compression=[float16]')['margins']
+    assert 'Without a GPU preset' in margin
 
 
 def test_each_worker_has_its_own_batch_size(tmp_path):
@@ -123,7 +171,7 @@ def test_a_sweep_is_compared_by_throughput_and_its_stored_scenario_reruns(tmp_pa
 
 @pytest.mark.slow
 def test_the_guide_finds_that_a_second_machine_slows_down_vgg16(tmp_path):
-    """Horovod's issue 2581 measured 1,532 images/s on one machine, and 547 on two."""
+    """A Horovod user reported 1,532 images/s on one machine, and 547 on two."""
     file = tmp_path / 'guide.yaml'
     file.write_text(blocks(DOCS / 'guides' / 'scaling.md')[0].code)
     totals = bosphorus.run(file, out=tmp_path, progress=False, jobs=1).totals()
@@ -131,3 +179,18 @@ def test_the_guide_finds_that_a_second_machine_slows_down_vgg16(tmp_path):
     one, two, _ = totals['samples'] / totals['simulated_seconds']
     assert one == pytest.approx(1532, rel=0.05)
     assert 500 < two < 1000
+
+
+@pytest.mark.slow
+def test_the_report_does_not_recommend_links_faster_than_tcp_can_use(tmp_path):
+    cluster = {
+        'topology': {'gpu_nodes': {'workers': 4, 'gpus_per_node': 2, 'nic': 1}},
+        'link': {'bandwidth': '100 Gb/s'},
+        'transport': 'tcp',
+        'device': 'V100',
+    }
+    scenario = {'cluster': cluster, 'learning': {'simulate_as': 'vgg16'}, 'training': 'ddp'}
+    results = bosphorus.run(scenario, out=tmp_path, progress=False, jobs=1)
+    page = ' '.join(results.report(tmp_path / 'report.html').read_text('utf-8').split())
+    assert 'faster links would not' in page
+    assert 'TCP achieves 18 Gb/s (tcp_bandwidth)' in page

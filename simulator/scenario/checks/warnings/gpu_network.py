@@ -77,6 +77,9 @@ def note_network_assumptions(summary: dict[str, Any], experiment: Experiment) ->
         if sentences := network_assumptions(cluster.graph, network):
             details = summary.get('parallelism') or summary.get('collective') or summary
             details['margins'] = [*details.get('margins', ()), *sentences]
+        limit = _tcp_limit(network)
+        if limit is not None and limit < _node_bandwidths(cluster.graph, network).max():
+            summary['tcp_node_limit'] = limit
 
 
 def _count_nodes(network: Network) -> int:
