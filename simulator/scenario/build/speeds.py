@@ -18,7 +18,8 @@ from simulator.learning.torch_backend.modules.detection import is_torch_model
 from simulator.scenario.build.cluster import ClusterSetup
 from simulator.scenario.schema import Cluster, Learning, Scenario
 from simulator.scenario.sections.batches import FULL
-from simulator.scenario.sections.devices import WithPreset
+from simulator.scenario.sections.devices import Device, WithPreset
+from simulator.scenario.sections.overrides import DeviceOverride
 from simulator.training.plans.single_gpu import step_seconds
 
 FULL_BATCH_SIZE = 1024  # stands for a whole shard, for which fixed costs are negligible
@@ -96,7 +97,8 @@ def with_vector_speeds(devices: Devices, scenario: Scenario) -> Devices:
         return devices
     is_float32 = learning.simulate_as().precision == 'float32'
     speeds = devices.speed.copy()
-    for section in (cluster.device, *cluster.overrides.devices.values()):
+    sections: list[Device | DeviceOverride] = [cluster.device, *cluster.overrides.devices.values()]
+    for section in sections:
         if has_preset_speed(scenario, section) and (gpu := section.device_profile()):
             sustained = section.float32_speed() if is_float32 else gpu.sustained_flops
             speeds[devices.speed == section.speed] = sustained

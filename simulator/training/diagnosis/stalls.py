@@ -59,7 +59,7 @@ def _crash_remedy(
             'The workers wait for one that crashed and does not return. Set the `timeout` of the '
             'training algorithm, as in `timeout: 1 s`, to continue without it.'
         )
-    elif down and workers.issuperset(down) and settings.if_withheld:
+    elif down and set(down) <= workers and settings.if_withheld:
         yield f'A worker is down and does not return. {settings.if_withheld}'
 
 
