@@ -19,7 +19,7 @@ from analysis.budget import (
     reversal_at_equal_time,
     samples_per_round,
 )
-from analysis.endings import LIMITS, stop_limit
+from analysis.endings import LIMITS, ending, stop_limit
 from analysis.groups import Group
 from analysis.load import Run
 from analysis.measures import Criterion
@@ -40,6 +40,7 @@ LONGER: Final = 10
 """Factor by which the suggested command raises the limits in `stop`."""
 
 _UNEQUAL_ROUNDS: Final = 1.5  # ratio of samples per round from which rounds differ in size
+_TOTAL_COSTS: Final = ('simulated_seconds', 'bytes_sent')
 _PER_ROUND: Final = ('rounds_to_target', 'time_per_round', 'rounds_per_second')
 
 
@@ -203,6 +204,22 @@ def unequal_budgets(study: Study, comparisons: Sequence[Comparison]) -> Iterator
         clause = _larger_budget(study, ahead, behind)
         if clause and not reversal_at_equal_time(study.criterion, ahead, behind):
             yield say('{} of {}.', clause, name_beside(study, behind, ahead))
+
+
+def unequal_work(study: Study, comparisons: Sequence[Comparison]) -> Iterator[Markup]:
+    """Describe each lead in total time or traffic that comes from processing fewer samples."""
+    criterion = study.criterion
+    for ahead, behind in leads(comparisons) if criterion.by in _TOTAL_COSTS else ():
+        fewer, more = (group.first.summary.get('samples') or 0 for group in (ahead, behind))
+        is_limited = ending(ahead.first) in LIMITS
+        if is_limited and 0 < _UNEQUAL_ROUNDS * fewer <= more:
+            is_time = criterion.by == 'simulated_seconds'
+            yield say(
+                'However, {} processed {} times the samples; set {} to compare equal work.',
+                name_beside(study, behind, ahead),
+                times(more / fewer),
+                message('`compare.by: throughput`' if is_time else '`stop.epochs`'),
+            )
 
 
 def cheaper_in_tie(study: Study, comparisons: Sequence[Comparison]) -> Markup:

@@ -92,8 +92,8 @@ def _code(keys: Sequence[str], word: str = 'and') -> Markup:
 
 
 def _event_happened(study: Study, _: Comparisons) -> Sentences:
-    ends = {'seconds': 'simulated_seconds', 'rounds': 'rounds'}
-    for event, runs, end in _late_events(study, ends):
+    lengths = {'seconds': 'simulated_seconds', 'rounds': 'rounds'}
+    for event, runs, end in _late_events(study, lengths):
         yield say(
             '{} never happened in {}, which ended by {}; schedule it earlier.', event, runs, end
         )
@@ -284,17 +284,26 @@ def _all_succeeded(study: Study, _: Comparisons) -> Sentences:
 
 
 def _gap_exceeds_error(study: Study, comparisons: Comparisons) -> Sentences:
-    for ahead, behind in leads(comparisons) if _is_time(study.criterion) else ():
-        means = sorted(map(study.criterion.mean, (ahead, behind)))
-        is_ranking = ahead.index != behind.index or study.design.reference is None
-        if is_ranking and 0 < means[0] < means[1] < (1 + CLOSE) * means[0]:
-            yield say(
-                "The lead of {} over {}{} is close ({}): gaps in time under {} are within the "
-                "simulator's error.",
-                name_beside(study, ahead, behind), name_beside(study, behind, ahead),
-                where_group(study, ahead) * (ahead.index != behind.index),
-                share(means[1] / means[0] - 1), f'{100 * CLOSE:g} %',
-            )  # fmt: skip
+    criterion, design = study.criterion, study.design
+    pairs = leads(comparisons) if _is_time(criterion) else []
+    is_sweep = len(design.variants) == 1 and design.reference is None
+    if pairs and is_sweep:  # the headline names the best value, but compares it with an end
+        best, runner_up = criterion.ranked(design.groups)[:2]
+        pairs = [(best, runner_up)]
+    labels = {group: design.label(place) for (_, place), group in design.cells.items()}
+    for ahead, behind in pairs:
+        low, high = sorted(map(criterion.mean, (ahead, behind)))
+        is_ranking = ahead.index != behind.index or design.reference is None
+        if not is_ranking or not 0 < low < high < (1 + CLOSE) * low:
+            continue
+        names = name_beside(study, ahead, behind), name_beside(study, behind, ahead)
+        yield say(
+            "The lead of {} over {}{} is close ({}): gaps in time under {} are within the "
+            "simulator's error.",
+            *((labels[ahead], labels[behind]) if is_sweep else names),
+            where_group(study, ahead) * (ahead.index != behind.index),
+            share(high / low - 1), f'{100 * CLOSE:g} %',
+        )  # fmt: skip
 
 
 class Premise(NamedTuple):
@@ -311,13 +320,14 @@ PREMISES: Final = (
     Premise(_ended_alike),
     Premise(budgets.stopped_early),
     Premise(budgets.coarse_evaluation, local=True),
+    Premise(_event_happened),  # a late event is also a reason for identical results
     Premise(_variants_differ),
-    Premise(_event_happened),
     Premise(_winner_kept_its_result, local=True),
     Premise(_event_preceded_target),
     Premise(_same_costs_counted),
     Premise(_step_sizes_comparable),
     Premise(_privacy_comparable),
+    Premise(budgets.unequal_work, local=True),
     Premise(budgets.unequal_rounds_in_final_value),
     Premise(budgets.reversals),
     Premise(_all_succeeded),

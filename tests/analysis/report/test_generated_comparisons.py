@@ -20,7 +20,7 @@ from analysis.report.study import Study
 from analysis.report.summary.headline import answer_of, headline
 from analysis.report.summary.notes import notes
 from analysis.report.summary.premises import failed_premises, main_caveat
-from bosphorus.plugin import RuleProperties
+from bosphorus.plugin import RuleProperties, coded
 
 pytestmark = pytest.mark.filterwarnings('ignore::bosphorus.BosphorusWarning')
 
@@ -210,6 +210,20 @@ def costly_median(vectors):
     return np.median(vectors, axis=0)
 
 
+def half_precision(*, passes: float = 0.0):
+    """Send each entry as a float16."""
+    return coded(
+        lambda vector, rng: vector.astype('<f2').tobytes(),
+        lambda data, d: np.frombuffer(data, '<f2'),
+        passes=passes,
+    )
+
+
+def costly_half_precision():
+    """Send each entry as a float16."""
+    return half_precision(passes=2.0)
+
+
 def server(**options):
     return {'training': {'parameter_server': options}}
 
@@ -220,6 +234,11 @@ def link(megabits):
 
 def pair(first, second, **sections):
     return {'variants': {'first': first, 'second': second}, **sections}
+
+
+def bandwidth_sweep(*megabits):
+    vary = {'cluster.link.bandwidth': [f'{value} Mb/s' for value in megabits]}
+    return {'vary': vary, 'stop': {'rounds': 3}, 'compare': {'by': 'time_per_round'}}
 
 
 def late_attack(rounds, **options):
@@ -239,6 +258,7 @@ def private(noise, **options):
 def premise_cases(workers, lr):
     """Return by premise: the expected caveat, an unfair comparison, and a similar fair one."""
     slow = link(5)
+    stale = {'ssp': {'staleness': 2}}
     top_k = server(compression=[{'top_k': {'k': 1}}])
     by_time = {'compare': {'by': 'simulated_seconds'}}
     fixed = {'stop': {'rounds': 40}}
@@ -282,6 +302,11 @@ def premise_cases(workers, lr):
             pair(late_attack(900), slow),
             pair(late_attack(1, attack='zero'), slow),
         ),
+        'a late fault is the only difference': (
+            'The outage at 100 s never happened in first',
+            pair(pause(100), {}),
+            pair({}, slow),
+        ),
         'the winner collapses': (
             'However, first (ended at chance|fell back|later diverged)',
             pair(late_attack(25), slow, **watched),
@@ -296,6 +321,26 @@ def premise_cases(workers, lr):
             'The cost of free_median is not counted',
             pair(server(aggregation=free_median), server(aggregation='median') | slow),
             pair(server(aggregation=costly_median), server(aggregation='median') | slow),
+        ),
+        'a compressor is free': (
+            'The cost of half_precision is not counted',
+            pair(server(compression=[half_precision]), slow),
+            pair(server(compression=[costly_half_precision]), slow),
+        ),
+        'only asp takes full steps': (
+            f'First takes {workers} full steps per round',
+            pair(server(sync='asp') | small_steps, server(sync=stale) | small_steps | slow),
+            pair(server(sync=stale), slow),
+        ),
+        'the fastest run did less work': (
+            'However, second processed 2.0 times the samples; set compare.by: throughput',
+            pair({}, {'learning': {'batch_size': 64}} | slow, **fixed, **by_time),
+            pair({}, slow, **fixed, **by_time),
+        ),
+        'the best swept value is barely ahead': (
+            'The lead of 50 Mb/s over 49 Mb/s is close',
+            bandwidth_sweep(5, 49, 50),
+            bandwidth_sweep(5, 25, 50),
         ),
         'the steps are larger': (
             f'First takes {workers} full steps per round.*search: ',
