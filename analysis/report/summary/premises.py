@@ -202,7 +202,9 @@ def _step_sizes_comparable(study: Study, comparisons: Comparisons) -> Sentences:
         if _full_steps(other) > 1 or steps == 1 or all(map(_is_tuned, pair)):
             continue
         (key, lr), (other_key, other_lr) = _learning_rate(server), _learning_rate(other)
-        ratio = steps * lr / other_lr if key == other_key else steps
+        # each step averages a buffer of gradients, and takes as much longer to fill it
+        buffer = at(server.scenario, 'training.parameter_server.buffer') or 1
+        ratio = steps / buffer * (lr / other_lr if key == other_key else 1)
         if ratio >= _UNEQUAL_STEPS and _depends_on_learning(study, pair[0]):
             ranges = ', '.join(
                 f'{key}: {{log_uniform: {{low: {lr / 10:.3g}, high: {lr * max(10, steps):.3g}}}}}'

@@ -332,6 +332,11 @@ def premise_cases(workers, lr):
             pair(server(sync='asp') | small_steps, server(sync=stale) | small_steps | slow),
             pair(server(sync=stale), slow),
         ),
+        'no buffer averages the steps': (
+            f'First takes {workers} full steps per round',
+            pair(server(sync='asp') | small_steps, small_steps | slow),
+            pair(server(sync='asp', buffer=workers), slow),
+        ),
         'the fastest run did less work': (
             'However, second processed 2.0 times the samples; set compare.by: throughput',
             pair({}, {'learning': {'batch_size': 64}} | slow, **fixed, **by_time),
