@@ -37,8 +37,6 @@ def missing_keys(old, new, path):
     if isinstance(old, dict) and isinstance(new, dict):
         for key, value in old.items():
             current = standard_path(key) if '.differences.' in path else key  # a scenario key
-            if key == 'from' and key in new and old['least'] != new['least']:
-                continue  # the value has a new default, and so another source
             if current in new:
                 yield from missing_keys(value, new[current], f'{path}.{key}')
             else:

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections import Counter
+from collections import ChainMap, Counter
 from collections.abc import Iterable, Iterator, Mapping, Sequence
 from contextlib import suppress
 from pathlib import Path
@@ -49,10 +49,11 @@ def cluster_reading(
         `nodes` (count by role or kind), `links`, `notes`, and a range each for `bandwidth`,
         `latency`, `speed` and, if it is set, `upload`. A range has the keys `least`, `most`,
         `sources` (the number of links or devices per source) and `from` (the same counts, and
-        those under the broader names of version 0.3.0). It is None without links or devices.
+        those under the names of earlier versions). It is None without links or devices.
     """
     graph, network = world.graph, world.network
-    sources = [kind(cluster, world, written or {}) for kind in (_Sources, _BroadSources)]
+    kinds = _Sources, _BroadSources, _DefaultSources
+    sources = [kind(cluster, world, written or {}) for kind in kinds]
     uplinks = uplinks_of(network) if cluster.link.upload is not None else np.zeros(0, np.int64)
     ranges = {
         'bandwidth': _range(
@@ -271,10 +272,17 @@ class _BroadSources(_Sources):
         return 'overrides'
 
 
+class _DefaultSources(_Sources):
+    """The labels of versions in which a topology did not yet supply its own default for links."""
+
+    def _general(self, key: Key, supplier: str) -> str:
+        return super()._general(key, '' if supplier == 'topology' else supplier)
+
+
 def _range(values: NDArray[np.float64], labels: Sequence[Sequence[str]]) -> dict[str, Any] | None:
-    """Return the range of *values* and the counts of their exact and broad *labels*, or None."""
+    """Return the range of *values* and the counts of their exact and former *labels*, or None."""
     if not len(values):
         return None
     least, most = float(values.min()), float(values.max())
-    exact, broad = (dict(Counter(sources)) for sources in labels)
-    return {'least': least, 'most': most, 'sources': exact, 'from': broad | exact}
+    counts = [dict(Counter(sources)) for sources in labels]
+    return {'least': least, 'most': most, 'sources': counts[0], 'from': dict(ChainMap(*counts))}
