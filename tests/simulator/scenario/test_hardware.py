@@ -293,7 +293,7 @@ def test_training_warns_if_nominal_link_rates_shorten_it(algorithm, batch, warns
     spec = spec_of(
         f'{DIGITS}cluster: {{topology: {{gpu_nodes: {{workers: 2}}}}, device: rtx_4090}}',
         training={'all_reduce': {'algorithm': algorithm}},
-        learning__simulate_as='resnet50',
+        learning__simulate_as='vgg16',
         learning__batch_size=batch,
         cluster__device={'preset': 'rtx_4090', 'memory': '1 TB'},
     )
