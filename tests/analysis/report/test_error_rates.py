@@ -14,6 +14,7 @@ from simulator import run
 simulation = runpy.run_path(str(Path(__file__).with_name('error_rates.py')))
 rate, text_of, times = simulation['rate'], simulation['text_of'], simulation['times']
 claims = simulation['claims']
+PAIRS_PER_CONDITION = {'along_an_axis', 'by_condition', 'crossing_table'}
 
 
 def upper_bound(studies):
@@ -28,10 +29,14 @@ def test_equal_variants_are_rarely_ranked(variants):
 
 
 @pytest.mark.slow
-@pytest.mark.parametrize('variants', [2, 10])
+@pytest.mark.parametrize('size', ['smallest', 'large'])
 @pytest.mark.parametrize('trial', simulation['FALSE_CLAIMS'], ids=lambda trial: trial.__name__)
-def test_each_kind_of_sentence_is_false_in_at_most_one_study_of_twenty(trial, variants):
-    """Two variants check a single test, and ten the correction for multiple comparisons."""
+def test_each_kind_of_sentence_is_false_in_at_most_one_study_of_twenty(trial, size):
+    """Two variants check a single test, and a large study the correction for multiple comparisons.
+
+    Five variants under four conditions have about as many pairs as ten under one.
+    """
+    variants = 2 if size == 'smallest' else 5 if trial.__name__ in PAIRS_PER_CONDITION else 10
     assert rate(trial, variants, 1000) <= upper_bound(1000)
 
 
