@@ -507,7 +507,8 @@ class Factored(Exchange):
         channel = self.context.channel
         channel.count(entry.node, self.length, channel.typical_size(self.length))
         sent = channel.attacked(entry.node, ('all_reduce', name), entry.vector)
-        seconds = channel.time.encode(entry.node.device, self.length)
+        flops = self._compressor.flops(self.length)
+        seconds = channel.time.encode(entry.node.device, self.length, flops)
         return entry._replace(vector=sent, encode_seconds=seconds)
 
     def _results(self, call: Call) -> list[Vector]:

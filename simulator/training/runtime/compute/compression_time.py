@@ -46,12 +46,16 @@ class CompressionTime:
             ranks = sum(piece.rank for piece in experiment.scale.factors(compressor.form).pieces)
             self._launch_seconds = ranks * sum(stage.properties.launch_seconds for stage in stages)
 
-    def encode(self, device: int, length: int) -> float:
-        """Return the seconds to encode *length* entries of the trained model on *device*."""
+    def encode(self, device: int, length: int, flops: float | None = None) -> float:
+        """Return the seconds to encode *length* entries of the trained model on *device*.
+
+        *flops* replaces the FLOP count of the compressor.
+        """
         share = length / self._parameters
         if self._settings.encode_time is not None:
             return share * self._settings.encode_time
-        flops = self._compressor.flops(length)
+        if flops is None:
+            flops = self._compressor.flops(length)
         seconds = self._costs.vector_seconds(device, flops, self._encode_passes * length)
         is_gpu = isfinite(self._costs.memory_bandwidths[device])
         return seconds + is_gpu * share * self._launch_seconds
