@@ -96,8 +96,8 @@ def select_runs(file):
 def shorten(spec):
     """Limit a run to two rounds, or to two draws."""
     limit = {'stop': {'rounds': 2}} if spec.scenario.learning else {}
-    if resilience := spec.resolved['training'].get('resilience'):
-        limit = {'training': {'resilience': {**resilience, 'draws': 2}}}
+    if 'resilience' in (training := spec.resolved['training']):
+        limit = {'training': {'resilience': {**training['resilience'], 'draws': 2}}}
     short = RunSpec.of({**spec.resolved, **limit}, spec.variant, spec.vary)
     return replace(short, compare=spec.compare)
 
