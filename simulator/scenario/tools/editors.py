@@ -33,7 +33,10 @@ def scenario_schema() -> dict[str, Any]:
         'additionalProperties': {'type': 'array', 'minItems': 1},
     }
     # With `parallelism`, the training algorithm, the data and the model are optional.
-    learning = {key: definitions['Learning'].pop(key) for key in ('required', 'allOf')}
+    required = {key: definitions['Learning'].pop(key) for key in ('required', 'allOf')}
+    trains = {'anyOf': [{'required': [key]} for key in ('data', 'dataset', 'model')]}
+    timing_only = {'required': ['simulate_as'], 'not': trains}
+    learning = {'if': timing_only, 'else': required}
     single_run = {
         'properties': {k: v for k, v in schema['properties'].items() if k not in RUN_KEYS},
         'required': ['cluster'],
