@@ -1,5 +1,6 @@
 """The manual's links work, its generated pages are current, and its navigation is complete."""
 
+import json
 import re
 import subprocess
 import sys
@@ -50,12 +51,16 @@ def test_pictures_are_small_and_shown_on_a_page():
     assert max(sizes.values()) < 120_000
 
 
+@pytest.mark.slow
 def test_generated_pages_are_current():
-    reference = tool('reference')
-    expected = reference['pages']()
-    actual = {
-        name: file.read_text('utf-8') for name, file in reference['generated_files']().items()
-    }
+    """The pages are generated in a new process, because other tests change what they list."""
+    code = (
+        'import json; from tests.docs.manual import tool; '
+        "print(json.dumps(tool('reference')['pages']()))"
+    )
+    expected = json.loads(subprocess.check_output([sys.executable, '-c', code], cwd=ROOT))
+    files = tool('reference')['generated_files']()
+    actual = {name: file.read_text('utf-8') for name, file in files.items()}
     stale = sorted(name for name in expected | actual if expected.get(name) != actual.get(name))
     assert not stale, 'these pages are stale: run `make reference`'
 
