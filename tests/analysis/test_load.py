@@ -57,6 +57,7 @@ def test_only_wanted_columns_and_rows_are_read(healthy):
     assert len(frame) == 2 * 4
 
 
+@pytest.mark.slow
 def test_chunks_concatenate_to_the_whole_table(make, tmp_path):
     n = 700_000
     spans = {

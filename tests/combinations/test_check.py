@@ -112,6 +112,7 @@ def test_an_attacker_fails_only_an_algorithm_that_claims_robustness(monkeypatch,
     assert finding.outcome == outcome
 
 
+@pytest.mark.slow
 def test_a_bias_is_a_note_without_a_declared_objective(check):
     exit_code, found = check('')
     assert exit_code == 0

@@ -60,7 +60,6 @@ def test_documented_imports_work(release):
         exec(statement, {})  # noqa: S102 - an import from a frozen page
 
 
-@pytest.mark.slow
 def test_documented_scenarios_load(release):
     blocks = [block for block in code_blocks(release, 'yaml') if is_whole_scenario(block)]
     blocks = [block for block in blocks if not re.search(GUIDE_PLUGINS, block)]

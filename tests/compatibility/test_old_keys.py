@@ -144,7 +144,6 @@ def test_every_stored_key_can_be_looked_up(release):
         assert_has_keys(run.scenario, stored_scenario(run))
 
 
-@pytest.mark.slow
 def test_every_key_of_871748b_can_be_looked_up_in_a_migrated_scenario(releases):
     shipped = json.loads((releases / '871748b' / 'outputs' / 'resolved.json').read_text('utf-8'))
     manifest = {'format': 1, 'chosen': {}}

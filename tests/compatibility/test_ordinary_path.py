@@ -3,6 +3,8 @@
 import subprocess
 import sys
 
+import pytest
+
 PROGRAM = """
 import sys
 import bosphorus
@@ -32,6 +34,7 @@ for training in ('all_reduce', 'parameter_server', 'gossip'):
 """
 
 
+@pytest.mark.slow
 def test_compatibility_calls_do_not_grow_with_the_rounds(tmp_path):
     """Runs in a new process, because importing a former module installs its wrappers."""
     command = [sys.executable, '-c', PROGRAM, str(tmp_path)]

@@ -76,6 +76,7 @@ def test_shipped_scenarios_of_a_release_pass_all_checks(release):
                 assert load(file), file
 
 
+@pytest.mark.slow
 def test_shipped_scenarios_keep_their_names_and_paths(release):
     for file in (release / 'scenarios').rglob('*.yaml'):
         relative = file.relative_to(release / 'scenarios')

@@ -54,6 +54,7 @@ def comparison_of(specs):
     return Comparing(tuple(Group(label, (run,), index) for index, (label, run) in labeled), ())
 
 
+@pytest.mark.slow
 def test_every_released_variant_name_has_a_successor(release):
     unknown = [
         (file.stem, name)
@@ -77,6 +78,7 @@ def test_the_29_renamed_variants_of_0_3_0_are_found(releases):
     assert len(list(renamed_variants(releases / FORMAT3_RELEASE))) == 29
 
 
+@pytest.mark.slow
 def test_a_comparison_accepts_the_released_name_of_a_variant(tmp_path):
     dropped = 'dropout', 'max-norm', 'early stopping', 'augmentation'
     sets = ['stop.rounds=1', *(f'variants.{name}=null' for name in dropped)]

@@ -21,12 +21,14 @@ def stored_pages():
     return {file: file.read_text('utf-8') for file in [INDEX, *FOLDER.glob('*.md')]}
 
 
+@pytest.mark.slow
 def test_every_study_has_its_current_question(gallery):
     text = ''.join(stored_pages().values())
     assert [name for name in list_shipped() if f'[`{name}`]' not in text] == [], REFRESH
     assert gallery['pages'](gallery['stored_results']()) == stored_pages(), REFRESH
 
 
+@pytest.mark.slow
 def test_every_answer_has_a_described_picture(gallery):
     results = gallery['stored_results']()
     assert set(results) == set(filter(gallery['is_illustrated'], list_shipped()))
@@ -39,6 +41,7 @@ def test_the_index_links_to_every_topic():
     assert topics and topics <= set(links(INDEX))
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(('version', 'is_shown'), [('0.3.0', True), (bosphorus.__version__, False)])
 def test_only_an_answer_of_another_version_shows_its_version(gallery, version, is_shown):
     pages = gallery['pages']({'quickstart': gallery['Result']('> An answer.', version)})

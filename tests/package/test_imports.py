@@ -78,6 +78,7 @@ def test_a_script_may_be_named_like_one_of_our_packages(tmp_path, script, jobs):
     assert result.stdout == '[4.0, 4.0]\n', result.stderr
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     'file',
     [
@@ -128,6 +129,7 @@ def test_help_works_after_the_list_command():
         assert CliRunner().invoke(main, [word]).exit_code == 0
 
 
+@pytest.mark.slow
 def test_numba_caches_without_a_writable_installation_or_home(tmp_path):
     for package in ('simulator', 'topologies'):
         ignored = shutil.ignore_patterns('__pycache__')
@@ -151,7 +153,6 @@ def test_a_temporary_cache_that_others_can_write_is_not_used(tmp_path, monkeypat
     assert numba_cache._temporary_folder() != folder
 
 
-@pytest.mark.slow
 def test_no_install_command_assumes_that_the_project_is_on_pypi():
     folders = ('bosphorus', 'simulator', 'analysis', 'topologies', 'scenarios', 'docs')
     files = [*ROOT.glob('*.md'), *(file for name in folders for file in (ROOT / name).rglob('*'))]

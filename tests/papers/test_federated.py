@@ -258,7 +258,6 @@ def test_local_layers_stay_on_the_client(simulate, name, depth):
     assert result.summary['bytes'] == 4 * 3 * 2 * 4 * (~is_local).sum()
 
 
-@pytest.mark.slow
 @pytest.mark.parametrize(
     ('norm', 'more', 'count'),
     [('after', [], 2 * 8), ('before', [], 3 * 8), ('after', ['*feed_forward'], 2 * 8 + 40)],

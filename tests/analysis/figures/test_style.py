@@ -77,6 +77,7 @@ def test_logarithmic_rates_have_ticks_at_round_bits():
     assert {ax.yaxis.get_major_formatter()(tick) for tick in inside} >= {'1 Mb/s', '1 Gb/s'}
 
 
+@pytest.mark.slow
 @given(st.text(alphabet='abcdefgh \n', min_size=1, max_size=40), st.integers(220, 500))
 @settings(max_examples=15)
 def test_no_label_leaves_the_figure(name, width):
@@ -102,6 +103,7 @@ def test_an_axis_is_logarithmic_only_for_a_wide_range(values, wide):
     assert spans_decades(values) is wide
 
 
+@pytest.mark.slow
 @given(st.lists(st.text('ab,', min_size=1, max_size=14), min_size=1, max_size=9))
 @settings(max_examples=40)
 def test_long_row_names_keep_both_ends(words):

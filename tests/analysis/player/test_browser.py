@@ -51,6 +51,7 @@ def seen(study, drive, tmp_path_factory):
     return drive(page, DRIVER, '--window-size=500,900', fragment='#0.02')
 
 
+@pytest.mark.slow
 def test_player_opens_at_the_time_in_the_url(seen):
     assert seen['half'][1].startswith('round 1')
     assert seen['half'][2] == 0

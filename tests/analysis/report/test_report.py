@@ -132,6 +132,7 @@ def test_the_page_is_small(html):
     assert len(html) < 400_000
 
 
+@pytest.mark.slow
 def test_an_unchanged_report_is_not_rebuilt(make_study, tmp_path, monkeypatch):
     from analysis.report.figures import panels
 
@@ -160,6 +161,7 @@ def test_an_unchanged_report_is_not_rebuilt(make_study, tmp_path, monkeypatch):
     assert text.count('data-digest') == first
 
 
+@pytest.mark.slow
 def test_a_collective_study_reports_the_fastest_algorithm_per_condition(sizes, tmp_path):
     page = Page(write([sizes], tmp_path / 'r.html').read_text())
 
@@ -181,6 +183,7 @@ def test_runs_with_minimal_traces_still_give_a_page(make, tmp_path):
     assert 'failed: device 3 waits <for> 5' in page.text
 
 
+@pytest.mark.slow
 def test_names_cannot_inject_markup(make_training, tmp_path):
     name = '<script>ring & "co"</script>'
     make_training(tmp_path / 'run', name, 1, workers=2, rounds=8)

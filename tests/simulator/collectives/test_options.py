@@ -58,6 +58,7 @@ def choices(draw):
     return name, ranks, draw(options.get(name, st.just({})))
 
 
+@pytest.mark.slow
 @given(choices())
 @settings(deadline=None, max_examples=200)
 def test_promise_and_cost_hold_for_all_options(choice):

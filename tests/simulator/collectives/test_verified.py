@@ -110,7 +110,6 @@ def test_chunks_without_an_owner_are_rejected():
         verify(schedule(3, 2), 'reduce_scatter')
 
 
-@pytest.mark.slow
 @pytest.mark.parametrize('m', [5, 66])
 def test_blocks_of_chunks_change_nothing(m, monkeypatch):
     monkeypatch.setattr(module, '_BLOCK_WORDS', 14 * m)

@@ -63,7 +63,6 @@ def test_critical_path_is_2_to_4_times_as_fast_as_hash_with_fifo(shape, devices,
     assert 2 <= speedups(shape, devices, seeds, 1)['critical_path'] <= 4
 
 
-@pytest.mark.slow
 @pytest.mark.parametrize(('shape', 'devices', 'seeds'), SIZES)
 def test_methods_rank_in_the_published_order(shape, devices, seeds):
     faster = speedups(shape, devices, seeds, 0)

@@ -157,6 +157,7 @@ with RunFolder(Path(sys.argv[1])).writing(Identity('0123456789ab', 'demo', 'plai
 """
 
 
+@pytest.mark.slow
 def test_two_processes_do_not_write_one_run(folder):
     command = [sys.executable, '-c', OTHER, str(folder.path)]
     with subprocess.Popen(command, stdin=subprocess.PIPE, stdout=subprocess.PIPE) as process:

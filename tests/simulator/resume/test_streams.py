@@ -31,11 +31,13 @@ def subclasses(kind):
         yield from subclasses(subclass)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize('step', RANDOM_STEPS)
 def test_skipped_steps_restore_their_generators(step, tmp_path):
     assert_resumes(RANDOM_STEPS[step], tmp_path)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize('step', RANDOM_STEPS)
 @pytest.mark.parametrize('rounds', [2, 5])
 def test_a_mark_that_forgets_a_generator_restarts_the_run(step, rounds, tmp_path, monkeypatch):

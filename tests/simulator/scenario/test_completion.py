@@ -91,6 +91,7 @@ def test_a_searched_rule_gets_the_default_f():
     assert rule_of(spec) == {'krum': {'f': 3}}
 
 
+@pytest.mark.slow
 def test_editors_do_not_require_f():
     rules = scenario_schema()['$defs']['aggregation_rule']['anyOf']
     assert 'krum' in [choice.get('const') for choice in rules]

@@ -163,6 +163,7 @@ plain = st.recursive(
 )
 
 
+@pytest.mark.slow
 @given(st.dictionaries(st.from_regex('[a-z]{1,4}', fullmatch=True), plain, max_size=3))
 def test_written_documents_parse_back(data):
     read = parse(to_yaml(data)).plain()

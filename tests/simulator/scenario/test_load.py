@@ -283,6 +283,7 @@ SCENARIOS = sections(
 )
 
 
+@pytest.mark.slow
 @settings(max_examples=40)
 @given(SCENARIOS)
 def test_a_resolved_scenario_loads_unchanged(data):

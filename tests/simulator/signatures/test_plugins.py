@@ -57,6 +57,7 @@ BOSPHORUS = {'aggregation': {'value': value, 'later': later}}
 """
 
 
+@pytest.mark.slow
 def test_modules_beside_a_plugin_are_imported_in_their_current_version(plugin, tmp_path):
     (tmp_path / 'helping_more').mkdir()
     plugin('from . import base\nDEEP = base.BASE', 'helping_more/deep.py')

@@ -80,6 +80,7 @@ def test_a_failed_trial_reports_its_error(tmp_path):
         trial(job(0), stall)
 
 
+@pytest.mark.slow
 def test_only_one_seed_per_setting_is_timed():
     tried = []
 

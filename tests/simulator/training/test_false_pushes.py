@@ -119,7 +119,6 @@ def mean_of(vectors):
     return np.mean(vectors, axis=0)
 
 
-@pytest.mark.slow
 def test_workers_send_their_momentum(attacked, make_experiment):
     keep, rounds = 0.5, 3
     found = attacked(worker_momentum=keep, stop={'rounds': rounds})

@@ -156,7 +156,6 @@ def test_contradictory_fault_settings_are_rejected(fault, message):
 STAR = {'topology': {'star': {'workers': 8}}}
 
 
-@pytest.mark.slow
 @pytest.mark.parametrize('training', [{'gossip': {}}, {'noloco': {'steps': 2, 'group': 4}}])
 def test_a_worker_that_trains_alone_after_timeouts_is_reported(training, tmp_path):
     [(kind, options)] = training.items()

@@ -91,6 +91,7 @@ def test_page_renders_without_console_errors(written, browse, tmp_path, width):
     assert colours(picture) > 50
 
 
+@pytest.mark.slow
 def test_the_axis_switches_in_all_figures_at_once(seen):
     assert seen['lively']
     assert seen['folded'] == 0
@@ -172,6 +173,7 @@ seen.headline = document.querySelector('.headline').textContent;
 """
 
 
+@pytest.mark.slow
 def test_a_wide_heat_map_scrolls_on_a_phone_and_numbers_keep_their_units(
     make_study, drive, tmp_path
 ):

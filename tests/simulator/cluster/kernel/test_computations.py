@@ -41,7 +41,6 @@ def test_a_running_computation_is_not_preempted(fabric):
     assert run(fabric) == {0: 2.0, 1: 3.0}
 
 
-@pytest.mark.slow
 def test_a_free_device_chooses_among_all_waiting_computations(fabric):
     """Also what only becomes ready at that instant, here behind a message that takes no time."""
     graph = TaskGraph(

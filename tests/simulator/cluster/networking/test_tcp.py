@@ -104,7 +104,6 @@ def test_concurrent_messages_share_their_connection(sharing):
     assert seconds(pair(sharing=sharing), *[1e6] * 100) == pytest.approx(whole, rel=0.01)
 
 
-@pytest.mark.slow
 @pytest.mark.parametrize('sharing', SHARING)
 def test_a_stream_of_small_messages_cannot_exceed_the_window(sharing):
     fabric = pair(sharing=sharing, window=1e6)
@@ -159,7 +158,6 @@ def weighted_max_min(paths, weights, caps, capacity):
     return rates
 
 
-@pytest.mark.slow
 @pytest.mark.parametrize('seed', range(8))
 @pytest.mark.parametrize('congestion', ['cubic', 'bbr'])
 def test_rates_are_weighted_max_min_fair_up_to_the_window(seed, congestion):

@@ -23,7 +23,6 @@ def warnings_with(phrase, text, settings):
     return [message for message in spec_of(text, settings).warnings if phrase in message]
 
 
-@pytest.mark.slow
 @pytest.mark.parametrize(
     ('device', 'count'),
     [

@@ -103,6 +103,7 @@ def test_operations_without_work_are_grouped_too():
     assert group_operations(problem, 2).max() + 1 == 2
 
 
+@pytest.mark.slow
 def test_learned_placement_beats_random_search_with_large_tensors():
     curve = []
     graph = layered(np.random.default_rng(3), levels=6, width=5, output=1e10)

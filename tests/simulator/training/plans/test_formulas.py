@@ -75,7 +75,6 @@ LATENT = H * 256 + 256 * 16 * 96 + H * 160 + 128 * 2 * H + H * H
 SPARSE = 2 * L * (ATTENTION + 16 * H + 2 * EXPERT)
 
 
-@pytest.mark.slow
 @pytest.mark.parametrize(
     ('model', 'settings', 'flops'),
     [
@@ -157,7 +156,6 @@ def test_the_layer_profile_agrees_with_the_architecture():
 
 
 # A ring all-gather or reduce-scatter over n GPUs sends n - 1 vectors in all.
-@pytest.mark.slow
 @pytest.mark.parametrize(
     ('model', 'settings', 'dimension', 'expected'),
     [

@@ -76,7 +76,6 @@ def test_a_rule_without_weights_rejects_them(play):
         aggregated(play, [1, 1, 1], rule='median')
 
 
-@pytest.mark.slow
 @pytest.mark.parametrize('where', ['rule', 'scenario_rule'])
 @pytest.mark.parametrize(('weights', 'median'), [([1, 1, 1], 1), ([5, 1, 1], 0), ([1, 1, 5], 10)])
 def test_a_rule_with_weights_uses_them(play, where, weights, median):

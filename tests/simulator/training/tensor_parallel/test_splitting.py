@@ -51,6 +51,7 @@ def test_a_pair_of_layers_declares_the_collectives_it_needs():
     assert calls(found, 'backward') == [sums(backward[0].shape[1])]
 
 
+@pytest.mark.slow
 @given(
     st.sampled_from(WAYS),
     st.integers(1, 5),
