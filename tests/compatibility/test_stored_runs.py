@@ -252,7 +252,6 @@ def assert_same_results(run, again, keys=None):
     assert not changed, f'{run.name}/{run.variant} changed: {changed}. {ADVICE}'
 
 
-@pytest.mark.slow
 @pytest.mark.filterwarnings('ignore:Some rounds received too few updates')
 def test_every_finished_run_reruns_with_the_same_results(later_release, tmp_path):
     for run in load([later_release / 'runs', later_release / 'outputs' / 'runs' / 'lasa']).runs:
