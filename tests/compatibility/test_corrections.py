@@ -10,8 +10,8 @@ UPGRADING = Path(__file__).parents[2] / 'docs' / 'upgrading.md'
 
 
 def upgrading_section(version):
-    section = UPGRADING.read_text('utf-8').partition(f'\n## Version {version}\n')[2]
-    return section.partition('\n## ')[0]
+    section = UPGRADING.read_text('utf-8').partition(f'\n| **{version}** |')[2]
+    return section.partition('\n| **')[0]
 
 
 def test_upgrading_lists_every_correction_under_its_version():
