@@ -34,6 +34,7 @@ from simulator.cluster.devices.presets import (
 )
 from simulator.cluster.devices.profile import DeviceProfile
 from simulator.diagnostics.errors import DataError
+from simulator.diagnostics.messages import no_effect
 from simulator.diagnostics.notices import plural, preview, warn
 from simulator.learning.arrays import Floats
 from simulator.units import BytesPerSecond, format_quantity
@@ -102,7 +103,11 @@ def read_file(path: str, overrides: Overrides, system: str | None = None) -> Seq
             f'{preview(systems, 10)}.'
         )
     if system and not systems:
-        warn('--system has no effect, because the file has no `system` column.', kind='no_effect')
+        warn(
+            no_effect(
+                '--system has no effect, because the file has no `system` column.', '--system'
+            )
+        )
     if len(systems) > 1:
         return [row for row in rows if isinstance(row, CollectiveRow) and row.system == system]
     return rows

@@ -11,6 +11,7 @@ from pathlib import Path
 from simulator.calibration.measurements import CollectiveRow
 from simulator.calibration.tables import MAX_GPUS, Overrides
 from simulator.diagnostics.errors import DataError
+from simulator.diagnostics.messages import no_effect
 from simulator.diagnostics.notices import plural, warn
 from simulator.files import read_text
 
@@ -89,8 +90,10 @@ def _layout(place: str, hosts: dict[int, str], overrides: Overrides) -> tuple[in
         gpus, per_node = len(hosts), counts.pop()
         if overrides.gpus not in (None, gpus):
             warn(
-                f'--gpus {overrides.gpus} is ignored, because the log lists {gpus} ranks.',
-                kind='no_effect',
+                no_effect(
+                    f'--gpus {overrides.gpus} is ignored, because the log lists {gpus} ranks.',
+                    '--gpus',
+                )
             )
         return gpus, per_node
     if overrides.gpus is None or overrides.gpus_per_node is None:

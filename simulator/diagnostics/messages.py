@@ -8,6 +8,9 @@ from typing import Self
 OTHER = 'other'
 """The kind of a message that declares none."""
 
+USER_CODE = '<user code>'
+"""The key of `no_effect` for a mistake in the user's code, which no other run makes up for."""
+
 
 class Diagnostic(str):  # noqa: SLOT000 - a subclass of str cannot have slots
     """The text of a message together with its `kind`, a stable identifier of the cause.
@@ -36,9 +39,13 @@ class Diagnostic(str):  # noqa: SLOT000 - a subclass of str cannot have slots
         return diagnostic
 
 
-def no_effect(message: str, *keys: str) -> Diagnostic:
-    """Return a warning that the scenario's *keys* had no effect. They may omit component names."""
-    return Diagnostic(message, 'no_effect', unused=keys)
+def no_effect(message: str, key: str, *others: str) -> Diagnostic:
+    """Return a warning that the dotted *key*, and any *others*, had no effect.
+
+    Keys may omit component names. A sweep drops the warning if the same values act in another of
+    its runs, which is never so for a key that resolved scenarios lack, such as `USER_CODE`.
+    """
+    return Diagnostic(message, 'no_effect', unused=(key, *others))
 
 
 def kind_of(message: object) -> str:

@@ -84,6 +84,7 @@ def _acts_elsewhere(key: str, runs: Sequence[RunWarnings]) -> bool:
             unused.add((variant, repr(value)))
         elif value is not None and all(named):  # a warning that names no key may concern this one
             used.add((variant, repr(value)))
+            used.add((variant, repr(None)))  # timing-only scenarios omit their unused keys
     return unused <= used
 
 

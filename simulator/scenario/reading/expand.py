@@ -10,6 +10,7 @@ from typing import NamedTuple
 from pydantic import ValidationError
 
 from simulator.diagnostics.errors import Problem, ScenarioError, as_sentence
+from simulator.diagnostics.messages import no_effect
 from simulator.diagnostics.notices import collect_warnings, warn
 from simulator.scenario.completion import Completed, complete_scenario
 from simulator.scenario.document import Node
@@ -323,9 +324,11 @@ class _Expansion:
             varied = standardize_names(nest_node(split_key(key), node, node.mark), SHAPE).plain()
             if overwrites(own.plain(), varied) or _discards(node, own, _path(key)):
                 warn(
-                    f'`vary` overwrites `{key}`, so the value that the variant {name!r} gives it '
-                    'has no effect. Remove the key from the variant or from `vary`.',
-                    kind='no_effect',
+                    no_effect(
+                        f'`vary` overwrites `{key}`, so the value that the variant {name!r} '
+                        'gives it has no effect. Remove the key from the variant or from `vary`.',
+                        f'variants.{name}.{key}',
+                    )
                 )
 
     def _checked_spec(self, name: str, cell: Cell, tree: Node, tuned: list[str]) -> RunSpec | None:

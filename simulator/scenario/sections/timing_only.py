@@ -5,6 +5,7 @@ from __future__ import annotations
 from collections.abc import Callable, Mapping
 from typing import Any
 
+from simulator.diagnostics.messages import no_effect
 from simulator.diagnostics.notices import warn
 from simulator.registry import KINDS, TrainingProperties
 
@@ -50,9 +51,11 @@ def with_defaults(scenario: Any, standardize: Callable[[Any], Mapping[str, Any]]
     for key in learning:
         if key not in effective_keys(has_plan=has_plan):
             warn(
-                f'`learning.{key}` has no effect because a run without `data` and `model` is '
-                'timing-only.',
-                kind='no_effect',
+                no_effect(
+                    f'`learning.{key}` has no effect because a run without `data` and `model` is '
+                    'timing-only.',
+                    f'learning.{key}',
+                )
             )
     if has_plan:
         return {**scenario, 'learning': {**learning, **PLACEHOLDER}}

@@ -6,7 +6,7 @@ from collections.abc import Iterator, Mapping
 from math import inf
 
 from simulator.compression import default_exchange
-from simulator.diagnostics.messages import Diagnostic, no_effect
+from simulator.diagnostics.messages import USER_CODE, Diagnostic, no_effect
 from simulator.robust.aggregation.application import is_mean
 from simulator.training.diagnosis.counters import Counters
 from simulator.training.options import BUCKET_OPTIONS, COMPRESSION_TIMES, NEEDS, Settings, is_set
@@ -57,10 +57,10 @@ def ineffective_options(settings: Settings, usage: Usage, roster: Roster) -> Ite
                 'training.aggregation',
             )
     elif 'mixing' in usage.bypassed:
-        yield Diagnostic(
+        yield no_effect(
             f'`aggregation` {NO_EFFECT} outside `node.mix`. `node.aggregate` and '
             '`node.all_reduce` used the mean.',
-            'no_effect',
+            USER_CODE,
         )
 
 

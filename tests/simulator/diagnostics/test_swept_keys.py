@@ -8,6 +8,8 @@ import bosphorus
 from analysis.load import load
 from analysis.report.study import Study
 from analysis.report.summary.notes import notes
+from simulator.diagnostics.messages import USER_CODE, no_effect
+from simulator.diagnostics.study import StudyWarnings
 
 WORKERS = 'cluster.topology.gpu_nodes.workers'
 SCENARIO = {
@@ -23,6 +25,12 @@ SCENARIO = {
 COMPRESSED = {'training': {'all_reduce': {'algorithm': 'hierarchical', 'compression': ['top_k']}}}
 TREE = {'training': {'all_reduce': {'algorithm': 'tree', 'aggregation': 'median'}}}
 RULE = 'training.all_reduce.aggregation'
+SHARDS = {'learning': SCENARIO['learning'] | {'partition': 'shards'}}
+TRAINED = {'data': 'digits', 'model': 'linear', 'optimizer': {'sgd': {'lr': 0.1}}}
+OVERWRITTEN = {
+    'variants': {'small': {'learning': {'batch_size': 4}}},
+    'vary': {WORKERS: [4, 8], 'learning.batch_size': [8]},
+}
 TWO_NODES = {'cluster': {'topology': {'gpu_nodes': {'workers': 8}}}}
 
 
@@ -42,6 +50,9 @@ TWO_NODES = {'cluster': {'topology': {'gpu_nodes': {'workers': 8}}}}
         ('compression', COMPRESSED | {'vary': {WORKERS: [2, 4]}}, True),
         ('algorithm: tree', TREE | {'vary': {RULE: ['mean', 'median']}}, False),
         ('algorithm: tree', TREE | {'vary': {WORKERS: [1, 4]}}, True),
+        ('partition', SHARDS | {'vary': {'learning': [{'batch_size': 8}, TRAINED]}}, False),
+        ('link.bandwidth', SHARDS | {'vary': {WORKERS: [4, 8]}}, False),
+        ('link.bandwidth', OVERWRITTEN, False),
     ],
 )
 def test_progress_warnings_and_report_agree(tmp_path, capsys, key, sections, is_reported):
@@ -56,3 +67,34 @@ def test_progress_warnings_and_report_agree(tmp_path, capsys, key, sections, is_
     ]
     counts = [text.replace('`', '').count(f'{key} has no effect') for text in outputs]
     assert counts == [int(is_reported)] * 3
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize(
+    ('other', 'is_reported'),
+    [({'star': {'workers': 2, 'servers': 1}}, False), ({'phones': {'clients': 3}}, True)],
+)
+def test_a_bandwidth_that_one_topology_overrides(tmp_path, capsys, other, is_reported):
+    scenario = {
+        'stop': {'rounds': 1},
+        'cluster': {'link': {'bandwidth': '5 Mb/s'}},
+        'learning': TRAINED,
+        'training': 'fedavg',
+        'vary': {'cluster.topology': [{'phones': {'clients': 2}}, other]},
+    }
+    bosphorus.run(scenario, out=tmp_path)
+    assert ('only to the links of the servers' in capsys.readouterr().err) == is_reported
+
+
+@pytest.mark.slow
+def test_settings_that_no_run_keeps_are_reported(tmp_path, capsys):
+    bosphorus.run(SCENARIO | SHARDS | OVERWRITTEN, out=tmp_path)
+    printed = capsys.readouterr().err
+    assert '`learning.partition` has no effect' in printed
+    assert '`vary` overwrites `learning.batch_size`' in printed
+
+
+def test_a_mistake_in_user_code_is_reported_and_does_not_keep_other_warnings():
+    mistake, unused = no_effect('A.', USER_CODE), no_effect('B.', 'cluster.link.bandwidth')
+    study = StudyWarnings([('', SCENARIO, [mistake]), ('', SCENARIO, [unused])])
+    assert study.relevant([mistake, unused]) == [mistake]

@@ -102,7 +102,8 @@ NOT_WARNINGS = (
 
 
 def undeclared_kinds(source):
-    """Return the lines that create a warning without a kind from the table."""
+    """Return the lines that create a warning without a kind from the table, or without its key."""
+    keyless = set(WARNING_KINDS) - {'no_effect'}
     lines = []
     for call in ast.walk(ast.parse(source)):
         if not isinstance(call, ast.Call) or ast.unparse(call.func) not in ('warn', 'Diagnostic'):
@@ -113,7 +114,7 @@ def undeclared_kinds(source):
         elif not kinds:
             is_declared = isinstance(message, ast.Name) and message.id == 'message'  # forwarded
         else:
-            is_declared = not isinstance(kinds[0], ast.Constant) or kinds[0].value in WARNING_KINDS
+            is_declared = not isinstance(kinds[0], ast.Constant) or kinds[0].value in keyless
         if not is_declared:
             lines.append(call.lineno)
     return lines
@@ -127,9 +128,14 @@ def test_every_builtin_warning_has_a_declared_kind():
         name, source = file.relative_to(root).as_posix(), file.read_text(encoding='utf-8')
         if ('warn(' in source or 'Diagnostic(' in source) and not name.startswith(NOT_WARNINGS):
             offenders += [f'{name}:{line}' for line in undeclared_kinds(source)]
-    assert not offenders, 'Pass a kind that simulator/diagnostics/kinds.py declares.'
+    assert not offenders, 'Pass a kind from simulator/diagnostics/kinds.py, or call `no_effect`.'
 
 
 def test_undeclared_kinds_are_detected():
-    source = "warn('A.', kind='no_effect')\nwarn('B.')\nwarn('C.', 'new')\nDiagnostic('D.', 'new')"
+    source = "warn('A.', 'rule_bypassed')\nwarn('B.')\nwarn('C.', 'new')\nDiagnostic('D.', 'new')"
     assert undeclared_kinds(source) == [2, 3, 4]
+
+
+def test_a_warning_of_no_effect_needs_its_key():
+    source = "warn(no_effect('A.', 'a'))\nwarn('B.', 'no_effect')\nDiagnostic('C.', 'no_effect')"
+    assert undeclared_kinds(source) == [2, 3]

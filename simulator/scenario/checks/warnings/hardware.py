@@ -139,11 +139,11 @@ def _server_links_only(cluster: Cluster, graph: nx.Graph[int]) -> Iterator[str]:
             continue
         edges = [ends for *ends, data in graph.edges.data() if key not in data]
         if edges and all(servers.intersection(ends) for ends in edges) and _sets(graph, key):
-            yield Diagnostic(
+            yield no_effect(
                 f'`cluster.link.{key}` applies only to the links of the servers because the '
                 f'topology {topology.name} sets the {key} of every worker. For the workers, use '
                 f'{link_options(cluster, key)}. For a server, use `cluster.overrides.links`.',
-                'no_effect',
+                f'cluster.link.{key}',
             )
 
 

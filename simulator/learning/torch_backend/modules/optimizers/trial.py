@@ -8,6 +8,7 @@ from typing import Any
 
 import numpy as np
 
+from simulator.diagnostics.messages import USER_CODE, no_effect
 from simulator.diagnostics.notices import warn
 from simulator.identity.reach import hash_objects
 from simulator.learning.optimizers.optimizer import Position
@@ -116,10 +117,12 @@ def _warn_of_idle_scheduler(session: Session, schedulers: list[Any]) -> None:
     if (schedulers and not may_step_later) or (is_attached and not schedulers):
         lr = float(session.configuration.optimizer.param_groups[0]['lr'])
         warn(
-            'optimizer: A scheduler is attached to the PyTorch optimizer but never stepped, so the '
-            f'learning rate stays at {lr:g}. Return it from the function, as in '
-            '`return optimizer, scheduler`.',
-            kind='no_effect',
+            no_effect(
+                'optimizer: A scheduler is attached to the PyTorch optimizer but never stepped, '
+                f'so the learning rate stays at {lr:g}. Return it from the function, as in '
+                '`return optimizer, scheduler`.',
+                USER_CODE,
+            )
         )
 
 
