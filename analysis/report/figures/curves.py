@@ -77,7 +77,21 @@ def _has_only_ends(group: Group, metric: str) -> bool:
     """Return whether a curve is a straight line over several rounds, for lack of evaluations."""
     run = group.first
     has_middle = (run.summary.get('rounds') or 0) > 2 and not has_diverged(run)
-    return has_middle and int(curve(run)[metric].count()) == 2
+    return has_middle and has_curve(group, metric) and int(curve(run)[metric].count()) == 2
+
+
+def _is_drawn(group: Group, metric: str) -> bool:
+    return has_curve(group, metric) and not _has_only_ends(group, metric)
+
+
+def _omitted_curves(groups: Sequence[Group], metric: str, noun: str = 'curves') -> str:
+    """Return a sentence on the curves that have only their ends, or '' if there are none."""
+    if not (omitted := sum(_has_only_ends(g, metric) for g in groups)):
+        return ''
+    return (
+        f'Not drawn: {omitted} of {len(groups)} {noun}, evaluated only before and after training; '
+        'to get them, set evaluate.every to a smaller number of rounds.'
+    )
 
 
 def _grid_panels(study: Study, grid: Grid, metric: str) -> list[tuple[str, list[Group]]]:
@@ -87,7 +101,7 @@ def _grid_panels(study: Study, grid: Grid, metric: str) -> list[tuple[str, list[
         panels: dict[str, list[Group]] = {title: [] for title in grid.labels[side]}
         for cell, place in sorted(grid.places.items()):
             group, line = study.design.cells[0, place], cell[1 - side]
-            if has_curve(group, metric):
+            if _is_drawn(group, metric):
                 named = replace(group, label=grid.labels[1 - side][line], index=1 + line)
                 panels[grid.labels[side][cell[side]]].append(named)
         layouts.append([(title, groups) for title, groups in panels.items() if groups])
@@ -102,7 +116,8 @@ def sweep_curves(study: Study, metric: str, title: str, caption: str) -> Figure 
     """Return a figure of *metric* under all conditions, or None if no group recorded it.
 
     The curves of a single variant are overlaid, with one panel per row or column of a grid.
-    Several variants get one panel per condition.
+    Several variants get one panel per condition. Curves without a point between their ends are
+    left out, because a straight line would suggest steady progress.
     """
     design, key = study.design, metric.replace('_', '-')
     limit = MAX_PANELS
@@ -110,13 +125,13 @@ def sweep_curves(study: Study, metric: str, title: str, caption: str) -> Figure 
         parts = _grid_panels(study, design.grid, metric)
     elif study.swept:
         limit = LOOKS // LINES
-        groups = [g for g in study.swept if has_curve(g, metric)]
+        groups = [g for g in study.swept if _is_drawn(g, metric)]
         parts = [('', groups[start : start + LINES]) for start in range(0, len(groups), LINES)]
     else:
         parts = [
             (design.heading(place), members[:LOOKS])
             for place in range(len(design.conditions))
-            if (members := [g for g in study.named(design.under(place)) if has_curve(g, metric)])
+            if (members := [g for g in study.named(design.under(place)) if _is_drawn(g, metric)])
         ]
     if not parts:
         return None
@@ -130,11 +145,8 @@ def sweep_curves(study: Study, metric: str, title: str, caption: str) -> Figure 
         for number, (name, members) in enumerate(shown)
     ]
     sentences = [curve_caption(groups, metric, caption, [x])]
-    if sparse := sum(_has_only_ends(g, metric) for g in groups):
-        sentences.append(
-            f'{sparse} of {len(groups)} curves were evaluated only before and after training; for '
-            'common points in between, set evaluate.every to a number of rounds.'
-        )
+    if omitted := _omitted_curves(design.groups, metric):
+        sentences.append(omitted)
     if len(shown) > 1:
         sentences.append('The panels share their axes.')
     if (total := sum(len(members) for _, members in parts)) > len(groups):
@@ -142,3 +154,11 @@ def sweep_curves(study: Study, metric: str, title: str, caption: str) -> Figure 
     labels = {g.index: g.label for g in groups}
     legend = [Mark(sample(index), label, index) for index, label in sorted(labels.items())]
     return Figure(key, title, ' '.join(sentences).strip(), panels, legend)
+
+
+def batch_loss_curves(study: Study) -> Figure | None:
+    """Return the loss of every round of a sweep whose runs are too short for test curves."""
+    omitted = _omitted_curves(study.design.groups, 'test_loss', 'test curves')
+    if not omitted or len(study.design.conditions) < 2:
+        return None
+    return sweep_curves(study, 'train_loss', 'Training loss in every round', omitted)

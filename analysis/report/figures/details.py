@@ -47,7 +47,13 @@ from analysis.metrics.curves import has_diverged
 from analysis.metrics.quorums import lie_spread, membership
 from analysis.metrics.robustness import resilience
 from analysis.report.figures.causes import cause_figure
-from analysis.report.figures.curves import SEEDS, curve_caption, has_curve, sweep_curves
+from analysis.report.figures.curves import (
+    SEEDS,
+    batch_loss_curves,
+    curve_caption,
+    has_curve,
+    sweep_curves,
+)
 from analysis.report.figures.main_figure import final_values, main_curve, variant_legend
 from analysis.report.figures.panels import HALF, Draw, Figure, Mark, Panel, swatch
 from analysis.report.figures.parallelism import is_one_plan, plan_figures
@@ -255,6 +261,8 @@ def details(study: Study) -> dict[str, list[Figure]]:
         sections['Clients'] = figures
     if final := final_values(study):
         sections['Learning'] = [final]
+    if batch_loss := batch_loss_curves(study):
+        sections.setdefault('Learning', []).append(batch_loss)
     for detail in DETAILS:
         if figure := _detail_figure(study, detail):
             sections.setdefault(detail.section, []).append(figure)

@@ -7,7 +7,7 @@ import pytest
 import bosphorus
 from analysis.load import load
 from analysis.metrics import curve
-from analysis.report.figures.curves import sweep_curves
+from analysis.report.figures.details import details
 from analysis.report.figures.main_figure import answer
 from analysis.report.render.page import brief
 from analysis.report.study import Study
@@ -78,6 +78,16 @@ def test_a_straggler_that_hardly_computes_is_explained(simulate, step, is_neglig
     assert ('computing takes 1.0 % of a round' in text_of(study)) == is_negligible
 
 
+def curve_figure(study, metric):
+    return {f.key: f for f in details(study)['Learning']}.get(metric.replace('_', '-'))
+
+
+def plotted_rounds(study, metric):
+    panels = curve_figure(study, metric).panels
+    groups = [group for panel in panels for group in panel.draw.keywords['groups']]
+    return [curve(group.first).dropna(subset=metric)['rounds'].tolist() for group in groups]
+
+
 def test_a_grid_shows_every_cell_and_compares_curves_with_one_schedule(simulate):
     rates, batches = [0.03, 0.1, 0.3, 1.0], [4, 16, 128]
     study = simulate(stop={'rounds': 4}, vary={LR: rates[::-1], 'learning.batch_size': batches})
@@ -87,10 +97,18 @@ def test_a_grid_shows_every_cell_and_compares_curves_with_one_schedule(simulate)
         row = table.rows[rates.index(run.vary[LR])]
         cell = row.cells[batches.index(run.vary['learning.batch_size'])]
         assert cell.text == f'{run.summary["test_accuracy"]:.3f}'
-    figure = sweep_curves(study, 'test_accuracy', '', '')
-    assert '8 of 12 curves were evaluated only' in figure.caption
-    for panel in figure.panels:
-        assert len({tuple(curve(g.first)['rounds']) for g in panel.draw.keywords['groups']}) == 1
+    # Only the batch size of 128 ends an epoch early: 3 x 4 x 128 samples, of about 1,400.
+    assert plotted_rounds(study, 'test_accuracy') == [[0, 3, 4]] * 4
+    assert plotted_rounds(study, 'train_loss') == [[1, 2, 3, 4]] * 12
+    assert 'Not drawn: 8 of 12 curves' in curve_figure(study, 'test_accuracy').caption
+
+
+def test_a_sweep_without_test_curves_shows_the_batch_loss_under_every_condition(simulate):
+    variants = {'linear': {}, 'mlp': {'learning': {'model': 'mlp'}}}
+    study = simulate(stop={'rounds': 3}, variants=variants, vary={'learning.batch_size': [2, 4]})
+    assert curve_figure(study, 'test_accuracy') is None
+    assert plotted_rounds(study, 'train_loss') == [[1, 2, 3]] * 4
+    assert 'set evaluate.every' in curve_figure(study, 'train_loss').caption
 
 
 def test_two_keys_without_numbers_are_a_grid_too(simulate):
