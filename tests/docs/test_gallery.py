@@ -1,15 +1,27 @@
 """The gallery has an entry for every shipped study, and its pictures stay small."""
 
 import re
+from collections import Counter
 
 import pytest
 
 import bosphorus
+from analysis.load import load
+from analysis.report.study import Study
 from simulator.shipped import list_shipped
 from tests.docs.manual import DOCS, links, tool
 
 INDEX, FOLDER = DOCS / 'gallery.md', DOCS / 'gallery'
 REFRESH = 'run `make pictures only=gallery studies=NAME`; `runs=EMPTY_FOLDER` keeps all answers'
+SLOW_LINKS = {
+    'stop': {'rounds': 30, 'accuracy': 0.5},
+    'cluster': {'topology': {'star': {'workers': 2}}},
+    'learning': {'data': 'digits', 'model': 'linear', 'optimizer': {'sgd': {'lr': 0.5}}},
+    'training': 'all_reduce',
+    'variants': {'near': {}, 'far': {'cluster': {'link': {'latency': '50 ms'}}}},
+    'vary': {'seed': [1, 2]},
+    'compare': {'by': 'time_to_target'},
+}
 
 
 @pytest.fixture(scope='module')
@@ -32,8 +44,8 @@ def test_every_study_has_its_current_question(gallery):
 def test_every_answer_has_a_described_picture(gallery):
     results = gallery['stored_results']()
     assert set(results) == set(filter(gallery['is_illustrated'], list_shipped()))
-    entry = re.compile(r'> .+\.\n\n!\[.{10,}\]\([\w-]+\.webp\)\n\n\*.+\*')
-    assert [name for name, result in results.items() if not entry.fullmatch(result.text)] == []
+    entry = re.compile(r'> .+\.\n\n(.+\.\n\n)?!\[.{10,}\]\([\w-]+\.webp\)\n\n\*.+\*')
+    assert [name for name, result in results.items() if not entry.fullmatch(result)] == []
 
 
 def test_the_index_links_to_every_topic():
@@ -42,10 +54,26 @@ def test_the_index_links_to_every_topic():
 
 
 @pytest.mark.slow
-@pytest.mark.parametrize(('version', 'is_shown'), [('0.3.0', True), (bosphorus.__version__, False)])
-def test_only_an_answer_of_another_version_shows_its_version(gallery, version, is_shown):
-    pages = gallery['pages']({'quickstart': gallery['Result']('> An answer.', version)})
-    assert (f'Computed with version {version}.' in pages[FOLDER / 'quickstart.md']) == is_shown
+def test_an_entry_has_its_cause_and_is_read_back(gallery, tmp_path, monkeypatch):
+    namespace = gallery['update'].__globals__
+    monkeypatch.setitem(namespace, 'FOLDER', tmp_path)
+    monkeypatch.setitem(namespace, 'INDEX', tmp_path / 'index')
+    bosphorus.run(SLOW_LINKS, out=tmp_path / 'runs', progress=False)
+    result = gallery['_result']('gossip/graphs', Study.of(load(tmp_path / 'runs')))
+    answer, cause, _, caption = result.split('\n\n')
+    assert answer.startswith('> **Near**')
+    assert 'latency' in cause
+    assert caption == '*Test accuracy.*'
+    gallery['write']({'gossip/graphs': result})
+    assert gallery['stored_results']() == {'gossip/graphs': result}
+
+
+def test_no_legend_is_repeated_in_many_captions():
+    captions = re.findall(r'\.webp\)\n\n\*(.+)\.\*', ''.join(stored_pages().values()))
+    sentences = [sentence for caption in captions for sentence in caption.split('. ')]
+    legends = Counter(sentence for sentence in sentences if re.match(r'[\w ]+: ', sentence))
+    assert captions
+    assert [legend for legend, count in legends.items() if count > 10] == []
 
 
 def test_the_proxy_disclaimer_appears_once():

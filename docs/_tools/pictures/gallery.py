@@ -1,4 +1,4 @@
-"""The gallery: each shipped study's question, answer and main figure, on one page per topic.
+"""The gallery: each shipped study's question, answer, cause and main figure, on a page per topic.
 
 The pages are also the store of the answers, so an entry stays until its study is run again.
 """
@@ -10,7 +10,6 @@ import sys
 import tempfile
 from itertools import groupby
 from pathlib import Path
-from typing import NamedTuple
 
 from markupsafe import Markup
 from PIL import Image
@@ -63,15 +62,23 @@ THUMBNAILS = (
 )
 THUMBNAILS_PER_ROW = 3
 NOTICE = '<!-- Generated from the shipped studies by `make pictures only=gallery`. Do not edit. -->'
+NO_RESULT = 'No answer is stored. Run the study to get one.'
 INTRODUCTION = """\
-Each topic lists its shipped studies, with the question, the answer and the main figure. Run one
-with `bosphorus run NAME` to get the whole report."""
+Each topic lists its shipped studies, with the question, the answer, its cause and the main figure.
+Run one with `bosphorus run NAME` to get the whole report."""
 CAVEATS = """## Reading the answers
 
 Most studies train small models with fixed hyperparameters, so read [Studies](guides/studies.md)
-before you generalize a result. Values can differ slightly on another kind of processor. An answer
-that another version computed names that version, and may predate a
-[corrected result](upgrading.md).
+before you generalize a result. Values can differ slightly on another kind of processor.
+
+## Reading the figures
+
+Lines and cells are means over seeds. Shading around a line and error bars span the minimum to the
+maximum. Thin lines are seeds that ran longer. A horizontal line is the target, and open markers
+show the mean cost to reach it. A dot plot has one marker per seed, and a vertical line at the mean.
+
+In a sweep, vertical lines are crossings, estimated by interpolation, and the lead changes within a
+shaded interval. A cross marks a run that diverged or missed the target; a sweep has no mean there.
 
 ## Proxy models
 
@@ -83,6 +90,20 @@ compare algorithms, not as a forecast for the simulated model.
 
 These simulate compute time, traffic and memory, with Adam as the optimizer. They train nothing, so
 a higher throughput does not imply a shorter time to a target loss."""
+# The sentences of a caption that "Reading the figures" replaces.
+COMMON_LEGENDS = (
+    'Line: mean over seeds',
+    'Mean over seeds',
+    '(Shaded|Bars): minimum to maximum( over seeds)?',
+    'Thin lines[^.]*: seeds that ran longer',
+    'Horizontal line: target',
+    'Open markers: [^.]+ to reach it',
+    'One marker per seed; the vertical line is the mean',
+    'Vertical lines: crossings, estimated by interpolation',
+    'Shaded: the lead changes between these values',
+    'Crosses: [^.]+ in at least one seed, so no mean is drawn',
+    'A cross marks the last evaluation before a run diverged(?!. At the top)',
+)
 TIMING_NOTICE = re.compile(
     r'The runs are timing-only: .+? simulated for (.+?)\. The optimizer is assumed to be Adam\. '
     r'Convergence .+? target loss\.'
@@ -99,13 +120,6 @@ PREREQUISITES = {
 DPI = 126
 COLORS = 128
 COLUMNS = 2  # of a figure with several panels
-
-
-class Result(NamedTuple):
-    """A study's answer and figure as Markdown, and the version of Bosphorus that ran the study."""
-
-    text: str
-    version: str
 
 
 def update(names=(), runs=None):
@@ -150,7 +164,7 @@ def write(results):
 
 
 def pages(results):
-    """Return the text of each page by its file. *results* maps study names to a `Result`."""
+    """Return the text of each page by its file. *results* maps study names to their Markdown."""
     studies = sorted(list_shipped(), key=lambda name: [*TOPICS].index(_folder(name)))
     topic_pages = {
         FOLDER / f'{folder}.md': _topic_page(folder, names, results)
@@ -160,14 +174,12 @@ def pages(results):
 
 
 def stored_results():
-    """Return each study's `Result` as it is on the pages."""
-    entry = re.compile(
-        r'^## \[`([^`]+)`\].*\n\n.*\n\n(> (?s:.*?))\n\n<!-- version: (.+) -->$', re.MULTILINE
-    )
+    """Return each study's answer, cause and figure as they are on the pages."""
+    entry = re.compile(r'^## \[`([^`]+)`\].*\n\n.*\n\n(> .+(?:\n\n(?!## ).+)*)', re.MULTILINE)
     return {
-        name: Result(text, version)
+        name: text
         for file in FOLDER.glob('*.md')
-        for name, text, version in entry.findall(file.read_text('utf-8'))
+        for name, text in entry.findall(file.read_text('utf-8'))
     }
 
 
@@ -195,24 +207,15 @@ def _topic_page(folder, names, results):
         link = f'[`{name}`](../../scenarios/{name}.yaml)'
         question = _markdown(question_of(files[name].read_text('utf-8')))
         if is_illustrated(name):
-            entries += [f'## {link}', question, *_result_blocks(results.get(name))]
+            entries += [f'## {link}', question, results.get(name, NO_RESULT)]
         else:
             items.append(f'- {link}: {question}')
-    introduction = 'Part of the [gallery](../gallery.md). Run a study with `bosphorus run NAME`.'
+    introduction = 'The [gallery](../gallery.md) explains how to run and read these studies.'
     if folder == 'course':
         introduction += (
             ' The [course](../guides/studies.md#the-course) gives and explains the answers.'
         )
     return _page(TOPICS[folder], introduction, '\n'.join(items), *entries)
-
-
-def _result_blocks(result):
-    if result is None:
-        return ['No answer is stored. Run the study to get one.']
-    blocks = [result.text, f'<!-- version: {result.version} -->']
-    if result.version != bosphorus.__version__:
-        blocks.append(f'Computed with version {result.version}.')
-    return blocks
 
 
 def _page(title, *blocks):
@@ -247,23 +250,24 @@ def _load(file, runs):
 
 
 def _result(name, study):
-    """Draw a study's main figure, and return its `Result`."""
-    headline, notice, *_ = brief(study)
+    """Draw a study's main figure, and return its answer, cause and figure as Markdown."""
+    summary = brief(study)
     figure = heat_maps(study.worst_case) if study.worst_case else answer(study)
     file = _picture(name)
     _draw(figure).quantize(COLORS, Image.Quantize.MEDIANCUT).save(file, lossless=True, method=6)
-    caption = Markup(' ').join(filter(None, [f'{figure.title}.', figure.caption, notice]))
+    caption = Markup(' ').join(filter(None, [f'{figure.title}.', figure.caption, summary.notice]))
     blocks = [
-        f'> {_markdown(Markup(" ").join(headline))}',
+        f'> {_markdown(Markup(" ").join(summary.headline))}',
+        _markdown(summary.cause),
         f'![{_markdown(_description(study, figure))}]({file.name})',
-        f'*{shorten_notice(_markdown(caption))}*',
+        f'*{shorten_caption(_markdown(caption))}*',
     ]
-    versions = sorted({run.manifest['versions']['bosphorus'] for run in study.runs})
-    return Result('\n\n'.join(blocks), ' and '.join(versions))
+    return '\n\n'.join(filter(None, blocks))
 
 
-def shorten_notice(caption):
-    """Replace a report's notice on a proxy or timing-only run with the model sizes and a link."""
+def shorten_caption(caption):
+    """Drop what the index explains: common legends, and a notice apart from its model sizes."""
+    caption = re.sub(rf' ({"|".join(COMMON_LEGENDS)})\.', '', caption)
     sizes = r'\1[Proxy model](../gallery.md#proxy-models) \2, for \3.'
     timing = r'[Timing only](../gallery.md#timing-only-runs), for \1.'
     return TIMING_NOTICE.sub(timing, PROXY_NOTICE.sub(sizes, caption))
