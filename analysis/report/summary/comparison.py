@@ -34,6 +34,8 @@ __all__ = ['MOST', 'against_baseline', 'against_reference', 'caveat']
 
 MOST: Final = MAX_NAMES
 
+_MAX_CHANGES: Final = 3  # variants that one sentence describes in full
+
 
 class _Pair(NamedTuple):
     """A group under one condition, the baseline group that it is compared with, and their test."""
@@ -187,9 +189,10 @@ def _elsewhere(study: Study, pairs: Sequence[_Pair], shown: Sequence[_Pair]) -> 
 
 
 def baseline_condition(study: Study) -> Answer | None:
-    """Describe the best and the worst change from the baseline value to an end of the sweep.
+    """Describe the changes from the baseline value to an end of the sweep.
 
-    If the baseline lies inside the sweep, the second sentence describes the other end.
+    Of many variants, it gives the best and the worst. If the baseline lies inside the sweep, the
+    second sentence describes the other end.
     """
     design, criterion = study.design, study.criterion
     if (reference := design.reference) is None:
@@ -212,7 +215,9 @@ def baseline_condition(study: Study) -> Answer | None:
     described: list[_Pair] = []
     for end in sorted({pair.place for pair in finite}):
         changes = [pair for pair in finite if pair.place == end]
-        shown = [changes[0], changes[-1]][: len(changes) if len(design.ends) == 1 else 1]
+        if len(changes) > _MAX_CHANGES:
+            changes = [changes[0], changes[-1]]
+        shown = changes if len(design.ends) == 1 else changes[:1]
         groups = [group for pair in shown for group in (pair.group, pair.baseline)]
         metric = 'it' if sentences else criterion.subject + after_budget(study, groups)
         text = series([_change(study, pair) for pair in shown])

@@ -194,6 +194,8 @@ def winners(study: Study) -> Answer:
         result = _list_winners(study, won, claim + budget)
         if not design.grid or len(won) == 1:  # regions leave no room for it
             result += _largest_lead(criterion, leads)
+        if len(leads) < len(by_place) and len(won) <= MAX_WINNERS:
+            result += '; elsewhere, no variant was clearly ahead'
     else:
         where = f'at any {design.axis_noun}' if design.axis else 'under any condition'
         result = say(

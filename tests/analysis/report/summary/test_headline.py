@@ -190,8 +190,20 @@ def test_each_categorical_condition_has_its_winner(make_study):
     assert 'Heft finished first with the wide graph and hash with the thin graph' in text_of(study)
 
 
-def test_a_baseline_value_gives_the_best_and_the_worst_change(make_study):
+@pytest.mark.parametrize(('tree', 'has_tie'), [(times(1.1, LUCK), True), (times(2), False)])
+def test_conditions_without_a_winner_are_mentioned(make_study, tree, has_tie):
+    results = sweep((2, 8), ring=(1, 1), tree=(3, 1)) | {('tree', 8): tree}
+    assert ('elsewhere, no variant' in text_of(make_study(results, vary=WORKERS))) == has_tie
+
+
+def test_a_baseline_value_gives_the_changes_of_all_three_variants(make_study):
     results = sweep((2, 8), ring=(1, 3), star=(1, 4), tree=(2, 1))
+    study = make_study(results, vary=WORKERS, compare={'by': 'time_to_target', 'baseline': 2})
+    assert named(study) == ['tree', 'ring', 'star']
+
+
+def test_a_baseline_value_gives_the_best_and_the_worst_change(make_study):
+    results = sweep((2, 8), mesh=(1, 2), ring=(1, 3), star=(1, 4), tree=(2, 1))
     study = make_study(results, vary=WORKERS, compare={'by': 'time_to_target', 'baseline': 2})
     assert named(study) == ['tree', 'star']
     assert re.search('fell from 2 s to 1 s.* rose from 1 s to 4 s', text_of(study))
