@@ -174,6 +174,7 @@ def btard(
         if not messages:  # a validator that has timed out on all peers
             return
         previous = {message.source: message for message in messages}
+        node.record_inputs(messages, rule='builtin:centered_clipping')
         parts = [message.part for message in messages]
         flops = 6.0 * len(parts) * len(parts[0]) * 10  # about ten iterations of clipping
         center = yield node.compute(partial(centered_clip, radius), *parts, flops=flops, pure=True)

@@ -1258,6 +1258,30 @@ class Node:
         """
         return self._services.channel.public_copy(self._state, kind, name, model)
 
+    def record_inputs(
+        self,
+        messages: Sequence[Message],
+        name: str | None = None,
+        *,
+        rule: Any,
+        own: Vector | None = None,
+    ) -> None:
+        """Record the inputs of a robust aggregation that the program computes itself.
+
+        The run counts the corrupted inputs as it does in `aggregate`, and warns if there are more
+        than *rule* tolerates. The program never learns the count.
+
+        Parameters
+        ----------
+        name : str, optional
+            The vector's name in the messages. The default is the first vector.
+        rule : str or mapping
+            The aggregation rule whose tolerance applies, written as in a scenario. It is not run.
+        own : Vector, optional
+            The node's own vector, if that is an additional input.
+        """
+        self._services.aggregation.record_inputs(self._state, messages, name, rule, own)
+
     def use(self, *contributions: Sequence[Contribution], result: Any = None) -> Any:
         """Mark received messages as used for training, so that their samples are counted.
 

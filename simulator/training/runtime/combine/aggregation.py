@@ -279,6 +279,8 @@ class Aggregation:
             self._usage.bypassed.add('aggregation')
 
         operands = _gather_operands(node, messages, name, own)
+        used = [getattr(sent, name).contributions or sent.contributions for sent in messages]
+        record_use(node, used)
         count = len(operands.vectors)
         own_rule = None if rule is None else RULES.read(rule)
         choice = own_rule or self.choice
@@ -288,6 +290,32 @@ class Aggregation:
             return self._weighted_mean(node, operands, weights)
         factors = self._factors(weights, own_rule, operands.contributions)
         return self._run_rule(node, operands, factors, own_rule)
+
+    def record_inputs(
+        self,
+        node: NodeState,
+        messages: Sequence[Message],
+        name: str | None,
+        rule: Any,
+        own: Vector | None,
+    ) -> None:
+        """Count the inputs of a program's own aggregation, as described in `Node.record_inputs`."""
+        choice = RULES.read(rule)
+        if not all(isinstance(message, Message) for message in messages):
+            raise AlgorithmError(
+                'node.record_inputs: Expected a list of messages. Pass the result of '
+                '`node.collect`, not the vectors in it.'
+            )
+        if self.is_attacked and messages:
+            operands = _gather_operands(node, messages, name or first_vector(messages[0]), own)
+            self._count_inputs(node, operands, choice)
+
+    def _count_inputs(self, node: NodeState, operands: Operands, rule: Choice | None) -> None:
+        vectors = operands.vectors
+        _, name = operands.label
+        label = operands.label, vectors[0].start, node.role
+        use = RuleUse(rule or self.choice, rule in (None, self._choice), label)
+        self.byzantine_inputs.record_messages(node, use, operands.messages, name, len(vectors))
 
     def _charge(
         self, node: NodeState, flops: float, accesses: float, label: str, result: Vector
@@ -355,10 +383,8 @@ class Aggregation:
         messages = operands.messages
         if not (self.is_attacked and messages):
             return
+        self._count_inputs(node, operands, rule)
         vectors = operands.vectors
-        label = operands.label, vectors[0].start, node.role
-        use = RuleUse(rule or self.choice, rule in (None, self._choice), label)
-        self.byzantine_inputs.record_messages(node, use, messages, operands.label[1], len(vectors))
         sources = [Source(message.source, message.round) for message in messages]
         if len(vectors) > len(messages):  # the node's own vector
             insort(sources, Source(node.id, node.round), key=itemgetter(0))
@@ -430,9 +456,8 @@ class Aggregation:
 def _gather_operands(
     node: NodeState, messages: Sequence[Message], name: str, own: Vector | None
 ) -> Operands:
-    """Return the vectors *name* of the messages and *own*, and record that the node uses them."""
+    """Return the vectors *name* of the messages and *own*."""
     rows = [(sent.source, sent.contributions, getattr(sent, name)) for sent in messages]
-    record_use(node, [vector.contributions or used for _, used, vector in rows])
     if own is not None:  # inserted in sorted order, so that all nodes aggregate in the same order
         insort(rows, (node.id, node.contributions, own), key=itemgetter(0))
     kind = messages[0].kind if messages else ''

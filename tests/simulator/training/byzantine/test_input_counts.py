@@ -86,6 +86,36 @@ def test_a_custom_algorithm_is_counted_without_declarations(attack):
     assert not attack(repeat_first, [1])[2]
 
 
+@pytest.mark.parametrize('count', [3, 4, 5])
+def test_the_clipping_of_btard_tolerates_only_a_minority(attack, count):
+    training = {'btard': {'validators': 0}}
+    _, _, warning = attack(training, [*range(count)], servers=0, vectors=['part'])
+    expected = f'in 6 of 6 aggregations (up to {count} of 8)'
+    assert (expected in warning) == bool(warning) == (count >= 4)
+
+
+@pytest.mark.parametrize(('count', 'warns'), [(3, False), (5, True)])
+def test_btard_with_validators_warns_of_a_majority(attack, count, warns):
+    assert bool(attack('btard', [*range(count)], servers=0, rounds=30)[2]) == warns
+
+
+@algorithm
+def median_by_hand(node):
+    for _ in node.rounds():
+        own = yield node.gradient(node.model)
+        node.send(node.others, gradient=own)
+        messages = yield node.collect('gradient', len(node.others))
+        node.record_inputs(messages, rule='median', own=own)
+        others = [message.gradient for message in messages]
+        node.apply((yield node.compute(lambda *rows: np.median(rows, axis=0), own, *others)))
+
+
+def test_a_custom_algorithm_records_the_inputs_of_its_own_rule(attack):
+    assert not attack(median_by_hand, [0, 1], workers=5, servers=0)[2]
+    _, _, warning = attack(median_by_hand, [0, 1, 2], workers=5, servers=0)
+    assert 'in 12 of 12 aggregations (up to 3 of 5)' in warning
+
+
 @pytest.mark.parametrize('name', ['parameter_server', 'all_reduce', 'gossip'])
 @pytest.mark.parametrize(
     ('adversary', 'fraction'),
