@@ -28,6 +28,7 @@ FORMER_FAULTS = [
     'optimum/scatter/top_k+weight_decay',  # the sum was compressed without error feedback
     'optimum/dpsgd/top_k+churn',  # a returning peer's public copy was the initial model
     'optimum/decoupled/local_steps+server_momentum',  # learners discarded half of their steps
+    'optimum/bsp/top_k+leave+rush',  # the attacker kept sending a departed worker's gradient
 ]
 
 

@@ -80,8 +80,8 @@ class Observed:
     def in_round(self, slot: Slot, receivers: frozenset[int] = frozenset()) -> Vectors:
         """Return the vectors of the slot's round, sorted by sender.
 
-        If none of them is honest, each honest node's latest vector is added. With *receivers*,
-        nodes that send only to others are left out.
+        If none of them is honest, the latest vector of each running honest node is added. With
+        *receivers*, nodes that send only to others are left out.
         """
         seen = self._seen[slot.key]
         senders = sorted(seen)
@@ -99,6 +99,6 @@ class Observed:
             sources += [
                 Source(sender, next(reversed(seen[sender])))
                 for sender in senders
-                if not self._nodes[sender].byzantine
+                if self._nodes[sender].is_running and not self._nodes[sender].byzantine
             ]
         return self.of(slot.key, sources)
