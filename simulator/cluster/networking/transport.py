@@ -101,7 +101,7 @@ class Transport:
         task = submit(now, TRANSFER, route, size, tag, step, 0, flags)
         if task < 0:
             task = fabric.number(now, TRANSFER, route, size, tag, step, 0, flags)
-        callbacks = (self._deliver if box is None or target in self._crashable else box.put,)
+        callbacks = (self.deliver if box is None or target in self._crashable else box.put,)
         envelope = clock.completions[task] = Envelope(
             source, target, size, payload, now, box, callbacks
         )
@@ -119,7 +119,8 @@ class Transport:
         routes = self._fabric.table
         routes.expect(np.concatenate([here, there]), np.concatenate([there, here]))
 
-    def _deliver(self, envelope: Any) -> None:
+    def deliver(self, envelope: Any) -> None:
+        """Put an envelope that has arrived into its mailbox, or report it as lost."""
         if envelope.sent < self._born[envelope.target]:  # the target crashed after it was sent
             self.clock.on_loss(envelope)
         elif envelope.box is not None:

@@ -36,7 +36,7 @@ def worker(
 ) -> Steps:
     """Run a worker: pull the model, compute a gradient and push it, one slice per server."""
     if node.life:
-        node.send(node.servers, 'join')  # the model was lost in a crash
+        node.send(node.servers, 'join', life=node.life)  # the model was lost in a crash
     shards = dict(zip(node.servers, node.parts(len(node.servers)), strict=True))
     if clock_rule(sync, len(node.workers), buffer).cache:
         yield from compute_on_cache(node, shards)

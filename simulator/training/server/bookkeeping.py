@@ -40,6 +40,7 @@ class Collector:
         self._policy = policy
         self._tracker = tracker
         self._deadline: float | None = None
+        self._served_lives: dict[int, int] = {}  # the life in which each worker last got the model
         self._can_be_stale = policy.collects < len(node.workers) or policy.timeout is not None
         self.staleness = 0
         if not self._can_be_stale:
@@ -49,6 +50,8 @@ class Collector:
         """Return the workers that may now start a round, and record that they get the model."""
         cached_reads = self._tracker.cached_reads
         workers = self._tracker.released()
+        for worker in workers:
+            self._served_lives[worker] = self._node.life_of(worker)
         if self._policy.cache is None and self._policy.cache_staleness is not None:
             self._node.tally(Fetches.ALL, len(workers))
             self._node.tally(Fetches.CACHEABLE, self._tracker.cached_reads - cached_reads)
@@ -73,13 +76,21 @@ class Collector:
     def record(self, message: Message) -> None:
         """Record a worker's gradient, or its request to join after a crash."""
         if message.kind == 'join':
-            self._tracker.joined(message.source)
+            if self._lacks_model(message.source, message.life):
+                self._tracker.joined(message.source)
             return
         self.staleness = self._tracker.pushed(message)
         if self._can_be_stale:
             is_used = self._policy.counts is None or self._policy.counts(self.staleness)
             name = 'staleness' if is_used else 'dropped_staleness'
             self._node.metric(name, self.staleness, of=message.source)
+
+    def _lacks_model(self, worker: int, life: int) -> bool:
+        """Return whether a worker is still in this *life*, and has not been sent a model in it.
+
+        A second model would circulate forever: it yields a gradient, which earns another model.
+        """
+        return life == self._node.life_of(worker) and life != self._served_lives.get(worker)
 
     def take_gradients(self) -> list[Message]:
         """Return the gradients of the next update, or an empty list if there are too few."""

@@ -212,3 +212,29 @@ def test_ssp_without_staleness_is_bsp(simulate, optimizer):
         for sync in ('bsp', {'ssp': {'staleness': 0}})
     )
     np.testing.assert_array_equal(model(ssp['folder']), model(bsp['folder']))
+
+
+@pytest.mark.parametrize(
+    'options',
+    [
+        {'sync': 'bsp'},
+        {'sync': 'asp'},
+        {'sync': {'ssp': {'staleness': 1}}},
+        {'compression_down': ['float16'], 'encode_time': '0.5 s'},
+        {'compression_down': ['float16'], 'encode_time': '0.5 s', 'buckets': 2},
+    ],
+)
+def test_a_restarted_worker_has_one_model_at_a_time(simulate, options):
+    churn = {'devices': 0, 'up': '5 s', 'down': '0.2 s'}
+    cluster = {
+        'link': {'latency': '0.5 s'},
+        'faults': [{'churn': churn}],
+        'overrides': {'devices': {'2': {'speed': '1500 flop/s'}}},  # the server
+    }
+    summary = simulate({'parameter_server': options}, 60, 2, 1, cluster)
+    spans = table(summary['folder'], 'spans').query('device == 0').sort_values('start_ns')
+    lives = (spans.activity == 'down').cumsum()
+    steps = spans.assign(life=lives).query('activity == "compute" and operation == "gradient"')
+    round_trip_ns = 2e9  # over two links in each direction
+    assert lives.max() > 10
+    assert steps.groupby('life').start_ns.diff(options.get('buckets', 1)).min() >= round_trip_ns

@@ -8,6 +8,7 @@ from typing import Any
 
 import numpy as np
 
+from simulator.cluster.networking.transport import Envelope
 from simulator.diagnostics.errors import AlgorithmError
 from simulator.signatures.calls import described_value
 from simulator.training.experiment import Experiment
@@ -171,9 +172,13 @@ class Sender:
         if node.byzantine and self._timing_attacks is not None:
             carry = self._timing_attacks.send
         sent = Sent()
+        start = node.clock.now
 
         def transmit() -> None:
             sent[:] = [carry(node, *delivery) for delivery in deliveries]
+            for event in sent:
+                if isinstance(event, Envelope):  # lost if its receiver restarted during compression
+                    event.sent = start
 
         compressing = self._compressing(node, original)
         sent.append(compressing)

@@ -132,7 +132,8 @@ class ServerWire(Wire):
         self.record(node, target, size)
         inbox = self.inboxes[target.id]
         now = self._clock.now
-        envelope = Envelope(node.device, target.device, size, message, now, inbox, (inbox.put,))
+        callbacks = (self._transport.deliver,)
+        envelope = Envelope(node.device, target.device, size, message, now, inbox, callbacks)
         if node.host == 'worker':
             self._add_gradient(node, target, envelope)
             return envelope
