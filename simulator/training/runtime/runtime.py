@@ -272,6 +272,8 @@ class Runtime:
             self.tasks.forget_all,
             roster.rejoined_in.clear,
         )
+        if self.timing_attacks is not None:
+            lifecycle.on_interrupt.append(self.timing_attacks.recall_all)
         self.rounds.on_node_round = membership.entered_round
         cluster.on_crash.append(membership.crashed)
         cluster.on_return.append(membership.returned)

@@ -36,6 +36,12 @@ class TimingAttacks:
         self.silent_devices: set[int] = set()
         self._silent_senders: dict[int, set[int]] = {}  # by receiver
         self._held: dict[int, list[tuple[NodeState, Callable[[], None]]]] = {}  # by receiver
+        self._recalls = 0
+
+    def recall_all(self) -> None:
+        """Discard all delayed messages, because the programs that sent them start again."""
+        self._recalls += 1
+        self._held.clear()
 
     def send(self, node: NodeState, target: NodeState, message: Message, size: float) -> Any:
         """Send a Byzantine node's message, applying the node's active timing attacks.
@@ -53,10 +59,12 @@ class TimingAttacks:
         clock = self._experiment.clock
         inbox = self._wire.inboxes[target.id]
         life = node.life
+        recalls = self._recalls
 
         def release(_: Any = None) -> None:
             nonlocal event
-            if node.life == life and node.is_running:  # a crash drops the withheld messages
+            has_crashed = node.life != life or not node.is_running
+            if not has_crashed and self._recalls == recalls:
                 event = self._wire.carry(node, target, message, size)
                 self._flood(node, target, size, message.round)
 
