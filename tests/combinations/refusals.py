@@ -38,6 +38,7 @@ REFUSALS = [
         Cells({'buckets', 'server_buckets', 'node_all_reduce'}, {'local_steps'}),
         'before it is complete',
     ),
+    (Cells({'buckets'}, {'powersgd'}, RULES), 'unless its factors are summed in transit'),
     (Cells({'pipeline', 'tensor_parallel'}, {'batch_sizes'}), 'the same mini-batch size'),
     (Cells(ALL, {'secure_aggregation'}, RULES | {'privacy', 'compression_times'}), 'only the sum'),
     (Cells({'choco'}, {'powersgd'}), 'no known contraction factor'),

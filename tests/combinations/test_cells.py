@@ -23,6 +23,9 @@ SAMPLE = [
     'optimum/dpsgd/top_k+delay',
     'optimum/guanyu/local_steps+flood',
     'optimum/scaffold/qsgd+crash',
+    'optimum/bsp/curvature+adam+server_momentum',
+    # A delayed message is still held when its round restarts.
+    'optimum/partial/random_k+nesterov+slow_worker+churn+trimmed_mean+delay+accumulation',
 ]
 FORMER_FAULTS = [
     'optimum/scatter/top_k+weight_decay',  # the sum was compressed without error feedback

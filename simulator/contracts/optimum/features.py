@@ -225,6 +225,8 @@ def server_momentum(setup: Setup) -> None:
     """Use a server or outer optimizer with momentum."""
     if not setup.applies_gradients:
         setup.steps = max(setup.steps, 2)  # so that even an unknown algorithm sends model changes
+    else:
+        setup.scale_free = False  # it takes the place of Adam
     name = setup.subject.name_of('server_optimizer')
     setup.options[name] = {'sgd': {'lr': 1 - MOMENTUM, 'momentum': MOMENTUM}}
     setup.scales_server_lr = True

@@ -72,6 +72,21 @@ class Problem:
         pulls = weights / weights.sum() * self.curvatures
         return np.asarray(pulls @ self.targets / (pulls.sum() + weight_decay))
 
+    def shrinkage(self, prediction: Weights, weight_decay: float) -> float:
+        """Return the factor by which weight decay must shrink a prediction with these proportions.
+
+        It depends on the weighted mean curvature, and so on the weights that *prediction* shows.
+
+        Examples
+        --------
+        >>> problem = Problem(curved=True)
+        >>> decayed = problem.optimum(SIZES, 100)
+        >>> np.allclose(decayed / problem.optimum(SIZES), problem.shrinkage(decayed, 100))
+        True
+        """
+        pulls = prediction * (WORKERS + 1) / prediction.sum() - 1
+        return float(1 / (1 + weight_decay * (pulls / self.curvatures).sum()))
+
     def prediction(self, parameters: Weights) -> Weights:
         """Return the prediction of a linear model, on the scale of `targets`."""
         slope, *_, bias = parameters.astype(float).reshape(-1, WORKERS)

@@ -173,6 +173,9 @@ def _miss(setup: Setup, prediction: Weights, remains: str | None) -> float:
         return float(np.abs(prediction - promised).max())
     # No weight is negative, and their sum is right. The sum adds up the noise of all weights.
     shrinkage = promised.sum() / (len(promised) + (not setup.trimmed))
+    if setup.problem.curved and not setup.problem.shared:
+        weight_decay = setup.optimizer_options.get('weight_decay', 0.0)
+        shrinkage = setup.problem.shrinkage(prediction, weight_decay)
     weights = prediction / shrinkage - 1
     total, least = weights.sum(), 0 if setup.trimmed else 1
     return float(max(-weights.min(), (total - 1) / 3, (least - total) / 3))
