@@ -16,8 +16,9 @@ def mixed_versions_warning(runs: Iterable[Run]) -> str:
     """Return a warning if runs of one scenario used different versions of an input, or else ''.
 
     This happens if only some seeds or variants are run again after an edit to a custom component or
-    a file that the scenario names or that the component reads.
+    a file that the scenario names or that the component reads, or with another Python.
     """
+    runs = list(runs)
     versions = defaultdict[tuple[str, str], set[str]](set)
     for run in runs:
         for key in ('component_hashes', 'files'):
@@ -28,9 +29,29 @@ def mixed_versions_warning(runs: Iterable[Run]) -> str:
             versions[run.name, name].add(digest)
     edited = sorted({base_name(name) for (_, name), seen in versions.items() if len(seen) > 1})
     if not edited:
-        return ''
+        return _python_data_warning(runs)
     names = ', '.join(edited[:_NAMED]) + ' and others' * (len(edited) > _NAMED)
     return (
         f'These runs used different versions of {names}, so some results predate an '
         'edit. Run all seeds and variants again, or delete the older runs.'
     )
+
+
+def _python_data_warning(runs: Iterable[Run]) -> str:
+    """Return a warning if a dataset changed with the Python version, as the built-in text does."""
+    seen = defaultdict[tuple[str, str], set[tuple[str, str]]](set)
+    for run in runs:
+        versions, hashes = run.manifest.get('versions'), run.manifest.get('data')
+        if isinstance(versions, dict) and isinstance(hashes, dict):
+            for name, digest in hashes.items():
+                seen[run.name, name].add((str(versions.get('python')), str(digest)))
+    for (_, name), pairs in seen.items():
+        digests = dict(pairs)
+        # Generated data differs by seed, and so has several hashes per Python version.
+        if len(digests) == len(pairs) and len(set(digests.values())) > 1:
+            pythons = ', '.join(sorted(digests))
+            return (
+                f'These runs used different versions of Python ({pythons}) and of the dataset '
+                f'{name}. Run all seeds and variants with one version of Python.'
+            )
+    return ''

@@ -85,6 +85,26 @@ def test_seeds_that_trained_on_different_versions_of_a_file_are_reported(tmp_pat
         bosphorus.load(tmp_path / 'runs')
 
 
+def test_seeds_whose_data_changed_with_the_python_version_are_reported(tmp_path):
+    folders = [run('mean', tmp_path, seed=seed) for seed in (1, 2, 3)]
+
+    def record(folder, python, digest):
+        file = folder / 'manifest.json'
+        manifest = json.loads(file.read_text())
+        manifest['versions']['python'] = python
+        file.write_text(json.dumps(manifest | {'data': {'text': digest}}))
+
+    def load_with(digests):
+        for row in zip(folders, ('3.11.2', '3.11.2', '3.11.7'), digests, strict=True):
+            record(*row)
+        return bosphorus.load(tmp_path)
+
+    assert len(load_with('aaa').folders) == 3
+    assert len(load_with('abc').folders) == 3  # generated from the seed
+    with pytest.warns(BosphorusWarning, match=r'\(3\.11\.2, 3\.11\.7\) and of the dataset text'):
+        load_with('aab')
+
+
 @pytest.mark.slow
 def test_a_rerun_with_an_inferred_f_is_the_same_variant(tmp_path):
     overrides = {'adversary': {'workers': {'count': 1, 'attack': 'sign_flip'}}}
