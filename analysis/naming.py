@@ -161,6 +161,8 @@ def display_names(key: str, values: Sequence[Any]) -> list[str]:
     ['batch size 16', 'batch size full']
     >>> display_names('sgd.nesterov', [False, True]), display_names('star.workers', [1, 8])
     (['nesterov off', 'nesterov on'], ['1 worker', '8 workers'])
+    >>> display_names('fedavg.clients_per_round', [1, 8])
+    ['1 client per round', '8 clients per round']
     >>> display_names('mlp.hidden', [[8], [8, 8]]), display_names('sgd.lr', [1 / 3, 1e12])
     (['hidden [8]', 'hidden [8, 8]'], ['learning rate 0.333', 'learning rate 1e+12'])
     >>> display_names('rule', ['multi_krum', {'bucketing': {'rule': 'multi_krum'}}])
@@ -188,8 +190,10 @@ def _explicit_name(key: str, value: Any, *, has_numbers: bool) -> str:
         return f'{name} {"on" if value else "off"}'
     if _is_number(value) and (noun := noun_of(key)):
         things = noun.removeprefix('number of ')
-        is_count = things != noun and isinstance(value, int) and ' per ' not in things
-        return count(plain(value), things) if is_count else f'{things} {plain(value)}'
+        if things == noun or not isinstance(value, int):
+            return f'{things} {plain(value)}'
+        counted, per, unit = things.partition(' per ')
+        return f'{count(plain(value), counted)}{per}{unit}'
     is_list = isinstance(value, list) and all(map(_is_number, value))
     return f'{name} {plain(value)}' if is_list or (has_numbers and isinstance(value, str)) else ''
 

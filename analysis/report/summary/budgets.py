@@ -233,6 +233,8 @@ def cheaper_in_tie(study: Study, comparisons: Sequence[Comparison]) -> Markup:
     if leads(comparisons[:1]):
         return Markup('')
     pairs = [pair for pair in ties(comparisons) if not any(map(criterion.failed_seeds, pair))]
+    if len(study.design.variants) > 1:  # then the choice is between variants, not conditions
+        pairs = [(first, second) for first, second in pairs if first.index != second.index]
     if not (unequal := [pair for pair in pairs if _cost_ratios(criterion, *pair)]):
         return Markup('')
     more, less = max(unequal, key=lambda pair: max(_cost_ratios(criterion, *pair).values()))

@@ -212,8 +212,9 @@ def where_all(design: Design, places: Sequence[int]) -> str:
     return ', or '.join(f'with {region}' for region in regions)
 
 
-def where_group(study: Study, group: Group) -> str:
-    """Return ' at ...' for the conditions of a group, or '' if the study has only one."""
+def where_group(study: Study, *groups: Group) -> str:
+    """Return ' at ...' for the conditions of *groups*, or '' if the study has only one."""
     design = study.design
-    places = sorted({place for (_, place), g in design.cells.items() if g.runs == group.runs})
+    runs = [group.runs for group in groups]
+    places = sorted({place for (_, place), g in design.cells.items() if g.runs in runs})
     return f' {where_all(design, places)}' if places and not study.compared else ''

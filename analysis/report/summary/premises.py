@@ -300,20 +300,29 @@ def _gap_exceeds_error(study: Study, comparisons: Comparisons) -> Sentences:
     if pairs and is_sweep:  # the headline names the best value, but compares it with an end
         best, runner_up = criterion.ranked(design.groups)[:2]
         pairs = [(best, runner_up)]
+    if design.reference is not None:  # a change from the baseline condition is not a ranking
+        pairs = [(ahead, behind) for ahead, behind in pairs if ahead.index != behind.index]
+    gaps = {pair: gap for pair in pairs if 0 < (gap := _relative_gap(criterion, pair)) < CLOSE}
+    by_variants: dict[tuple[int, int], list[tuple[Group, Group]]] = {}
+    for ahead, behind in gaps:
+        by_variants.setdefault((ahead.index, behind.index), []).append((ahead, behind))
     labels = {group: design.label(place) for (_, place), group in design.cells.items()}
-    for ahead, behind in pairs:
-        low, high = sorted(map(criterion.mean, (ahead, behind)))
-        is_ranking = ahead.index != behind.index or design.reference is None
-        if not is_ranking or not 0 < low < high < (1 + CLOSE) * low:
-            continue
+    for close in by_variants.values():
+        ahead, behind = close[0]
         names = name_beside(study, ahead, behind), name_beside(study, behind, ahead)
         yield say(
-            "The lead of {} over {}{} is close ({}): gaps in time under {} are within the "
+            "The lead of {} over {}{} is close ({}{}): gaps in time under {} are within the "
             "simulator's error.",
             *((labels[ahead], labels[behind]) if is_sweep else names),
-            where_group(study, ahead) * (ahead.index != behind.index),
-            share(high / low - 1), f'{100 * CLOSE:g} %',
+            where_group(study, *(leader for leader, _ in close)) * (ahead.index != behind.index),
+            'at most ' * (len(close) > 1), share(max(gaps[pair] for pair in close)),
+            f'{100 * CLOSE:g} %',
         )  # fmt: skip
+
+
+def _relative_gap(criterion: Criterion, pair: tuple[Group, Group]) -> float:
+    low, high = sorted(map(criterion.mean, pair))
+    return high / low - 1 if low > 0 else inf
 
 
 def _compared_stragglers_matter(study: Study, _: Comparisons) -> Sentences:

@@ -196,6 +196,11 @@ def test_conditions_without_a_winner_are_mentioned(make_study, tree, has_tie):
     assert ('elsewhere, no variant' in text_of(make_study(results, vary=WORKERS))) == has_tie
 
 
+def test_a_close_lead_is_flagged_wherever_it_is_close(make_study):
+    study = make_study(sweep((2, 4, 8), ring=(1, 1, 1), tree=(2, 1.03, 1.01)), vary=WORKERS)
+    assert 'at 4 and 8 workers is close (at most 3.0 %)' in text_of(study)
+
+
 def test_a_baseline_value_gives_the_changes_of_all_three_variants(make_study):
     results = sweep((2, 8), ring=(1, 3), star=(1, 4), tree=(2, 1))
     study = make_study(results, vary=WORKERS, compare={'by': 'time_to_target', 'baseline': 2})

@@ -78,6 +78,16 @@ def test_a_straggler_that_hardly_computes_is_explained(simulate, step, is_neglig
     assert ('computing takes 1.0 % of a round' in text_of(study)) == is_negligible
 
 
+def test_a_condition_is_not_offered_as_the_cheaper_choice(simulate):
+    study = simulate(
+        variants={'linear': {}, 'mlp': {'learning': {'model': 'mlp'}}},
+        vary={'cluster.link.latency': ['1 ms', '10 ms']},
+        compare={'by': 'final_accuracy', 'baseline': '1 ms'},
+    )
+    assert 'stayed at' in text_of(study)
+    assert 'cheaper' not in text_of(study)
+
+
 def curve_figure(study, metric):
     return {f.key: f for f in details(study)['Learning']}.get(metric.replace('_', '-'))
 
