@@ -191,8 +191,8 @@ def _elsewhere(study: Study, pairs: Sequence[_Pair], shown: Sequence[_Pair]) -> 
 def baseline_condition(study: Study) -> Answer | None:
     """Describe the changes from the baseline value to an end of the sweep.
 
-    Of many variants, it gives the best and the worst. If the baseline lies inside the sweep, the
-    second sentence describes the other end.
+    Of many variants, it gives the best change, the worst change and the best result. If the
+    baseline lies inside the sweep, the second sentence describes the other end.
     """
     design, criterion = study.design, study.criterion
     if (reference := design.reference) is None:
@@ -216,7 +216,8 @@ def baseline_condition(study: Study) -> Answer | None:
     for end in sorted({pair.place for pair in finite}):
         changes = [pair for pair in finite if pair.place == end]
         if len(changes) > _MAX_CHANGES:
-            changes = [changes[0], changes[-1]]
+            leader = min(changes, key=lambda pair: criterion.key(criterion.mean(pair.group)))
+            changes = [pair for pair in changes if pair in (changes[0], leader, changes[-1])]
         shown = changes if len(design.ends) == 1 else changes[:1]
         groups = [group for pair in shown for group in (pair.group, pair.baseline)]
         metric = 'it' if sentences else criterion.subject + after_budget(study, groups)

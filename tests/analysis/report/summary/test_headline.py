@@ -201,6 +201,12 @@ def test_a_close_lead_is_flagged_wherever_it_is_close(make_study):
     assert 'at 4 and 8 workers is close (at most 3.0 %)' in text_of(study)
 
 
+def test_a_steady_but_slow_variant_does_not_hide_the_fastest(make_study):
+    results = sweep((2, 8), mesh=(1, 3), ring=(1, 2), star=(1, 9), tree=(5, 5))
+    study = make_study(results, vary=WORKERS, compare={'by': 'time_to_target', 'baseline': 2})
+    assert named(study) == ['tree', 'ring', 'star']
+
+
 def test_a_baseline_value_gives_the_changes_of_all_three_variants(make_study):
     results = sweep((2, 8), ring=(1, 3), star=(1, 4), tree=(2, 1))
     study = make_study(results, vary=WORKERS, compare={'by': 'time_to_target', 'baseline': 2})
