@@ -46,6 +46,7 @@ if TYPE_CHECKING:
         OptimizerProperties,
         PartitionProperties,
     )
+    from simulator.registry.message_load import MessageLoad
     from simulator.registry.placement import PlacementProperties
     from simulator.registry.training import ClockProperties, SamplerProperties
     from simulator.robust.aggregation.context import Context
@@ -81,6 +82,7 @@ if TYPE_CHECKING:
         'Formula',
         'InputFile',
         'Message',
+        'MessageLoad',
         'MixProperties',
         'ModelProperties',
         'Network',

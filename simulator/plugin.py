@@ -26,6 +26,7 @@ _HOMES = {
     'DataProperties': 'simulator.registry:DataProperties',
     'FaultProperties': 'simulator.registry.cluster:FaultProperties',
     'Formula': 'simulator.registry.formula:Formula',
+    'MessageLoad': 'simulator.registry.message_load:MessageLoad',
     'MixProperties': 'simulator.registry:MixProperties',
     'ModelProperties': 'simulator.registry.learning:ModelProperties',
     'OptimizerProperties': 'simulator.registry.learning:OptimizerProperties',

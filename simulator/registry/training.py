@@ -8,6 +8,7 @@ from typing import TYPE_CHECKING, Annotated, Any, Literal
 
 from simulator.aliases import Alias, accepts_aliases
 from simulator.registry.formula import Formula
+from simulator.registry.message_load import MessageLoad
 from simulator.registry.robust import RULES
 from simulator.signatures import Catalogue, Properties
 from simulator.signatures.properties import not_inherited, yield_nothing
@@ -37,8 +38,8 @@ class TrainingProperties(Properties):
       `waits_for_all`, `splits_model`, `micro_batches`, `shards`, `local_layers`.
     - Options: `defaults`, `option_names`, `steps_option`, `accepts_all_options`.
     - Checks before a run: `check`, `check_epsilon`, `uses_device_kinds`, `unused_settings`.
-    - Predictions: `predict`, `bytes_formulas`, `traffic`, `memory`, `steps_per_round`,
-      `sends_gradients`.
+    - Predictions: `predict`, `bytes_formulas`, `traffic`, `message_load`, `memory`,
+      `steps_per_round`, `sends_gradients`.
     - Aggregation: `aggregated`, `too_few`, `default_f`, `rule_senders`, `promises`,
       `filters_updates`.
     - Attacks: `roles`, `vector_names`, `tolerates_withheld`, `if_withheld`.
@@ -106,6 +107,10 @@ class TrainingProperties(Properties):
         ``(info, **options)``: yields the steps of one round, each as ``(repeats, sources, targets,
         bytes)`` with one device id per concurrent transfer. `check` estimates the cost of TCP from
         them. The default infers them from the `bytes` and `messages` that `predict` returns.
+    message_load : callable, optional
+        ``(info, predicted, **options) -> MessageLoad``, where *predicted* is the `messages` that
+        `predict` returns, or 0. By default these count as point-to-point messages, unless `uses`
+        declares no call that sends one.
     memory : callable
         ``(info, **options)``: yields the devices' memory needs; see `simulator.training.memory`.
     steps_per_round : callable
@@ -197,6 +202,7 @@ class TrainingProperties(Properties):
     predict: Callable[..., Mapping[str, float]] | None = None
     bytes_formulas: Callable[..., Iterable[Formula]] = yield_nothing
     traffic: Callable[..., Iterable[tuple[float, Any, Any, Any]]] | None = None
+    message_load: Callable[..., MessageLoad] | None = not_inherited(default=None)  # noqa: RUF009 - a field
     memory: Callable[..., Iterable[Holding]] = yield_nothing
     steps_per_round: Callable[..., int | None] = lambda **_: 1
     sends_gradients: Callable[..., bool] = lambda **_: False

@@ -14,6 +14,7 @@ from simulator.diagnostics.errors import AlgorithmError, as_sentence
 from simulator.diagnostics.messages import TooFewVectors
 from simulator.diagnostics.notices import warn
 from simulator.registry import MIXES, TrainingProperties
+from simulator.registry.message_load import MessageLoad
 from simulator.robust.aggregation import describe_guarantees, problems
 from simulator.signatures import Choice
 from simulator.signatures.properties import yield_nothing
@@ -128,6 +129,7 @@ class Algorithm:
             diagnose=self._with_settings_names(properties.diagnose),
             predict=properties.predict and self._with_settings_names(properties.predict),
             traffic=properties.traffic and self._with_settings_names(properties.traffic),
+            message_load=self._with_settings_names(properties.message_load or self._message_load),
             memory=self._with_settings_names(self._memory),
             roles=self._with_settings_names(properties.roles if has_roles else self._roles),
             promises=self._with_settings_names(properties.promises or self._promises),
@@ -292,6 +294,11 @@ class Algorithm:
 
     def _roles(self, **options: Any) -> dict[str, Role]:
         return attack_roles(self._calls or self._hosts, self._declared, options)
+
+    def _message_load(self, _info: RunInfo, predicted: float, /, **_: Any) -> MessageLoad:
+        if self._calls is None or any(calls & {'send', 'ask'} for calls in self._calls.values()):
+            return MessageLoad(point_to_point=predicted)
+        return MessageLoad(collective=predicted)
 
     def _memory(self, info: RunInfo, **options: Any) -> Iterator[Any]:
         calls = self._calls or dict.fromkeys(self._hosts, frozenset[str]())

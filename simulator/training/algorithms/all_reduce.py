@@ -11,11 +11,17 @@ from annotated_types import Ge
 
 from simulator.aliases import Alias
 from simulator.collectives.formulas import traffic_formulas
+from simulator.registry.message_load import MessageLoad
 from simulator.training.algorithm import algorithm, choose_programs
 from simulator.training.algorithms.all_reduce_checks import (
     check_worker_counts,
     predict_traffic,
     validate_options,
+)
+from simulator.training.prediction.exchange_load import (
+    all_reduce_load,
+    collective_load,
+    messages_per_call,
 )
 from simulator.training.run_info import RunInfo
 from simulator.training.runtime import Message, Node, Programs, Steps
@@ -46,6 +52,7 @@ def synchronous_sgd(node: Node) -> Steps:
     valid=validate_options,
     check=check_worker_counts,
     predict=predict_traffic,
+    message_load=all_reduce_load,
     aggregated=lambda info, *, wait_for, **_: (
         1 if isinstance(wait_for, str) else wait_for or info.workers
     ),
@@ -256,6 +263,15 @@ def check_grid(info: RunInfo, *, side: int | None, axes: int, **_: Any) -> Itera
         )
 
 
+def grid_load(
+    info: RunInfo, _predicted: float, *, side: int | None, axes: int, **options: Any
+) -> MessageLoad:
+    """Return the load of one all-reduce per row and axis, as if the Moshpit grid were full."""
+    length = min(grid_side(info.workers, side, axes), info.workers)
+    calls = (info.rounds or 0) * axes * info.workers / length
+    return collective_load(calls * messages_per_call(info, length, options), options)
+
+
 def row(members: Sequence[int], member: int, side: int, axis: int) -> Sequence[int]:
     """Return the workers in the same row of the Moshpit grid as *member*.
 
@@ -272,6 +288,7 @@ def row(members: Sequence[int], member: int, side: int, axis: int) -> Sequence[i
     steps_option='inner_steps',
     vector_names={'worker': ()},
     check=check_grid,
+    message_load=grid_load,
     aggregated=shortest_row,
     rule_senders=most_attacked_row,
     too_few='Enlarge the shortest grid row (see `side` and `axes`).',

@@ -11,13 +11,16 @@ from annotated_types import Ge, Gt
 
 from simulator.diagnostics.notices import warn
 from simulator.learning.arrays import Floats
+from simulator.registry.message_load import MessageLoad
 from simulator.robust.aggregation import clean_vectors
 from simulator.training.algorithm import algorithm
-from simulator.training.prediction.sizes import Sizes, declares_sizes
-from simulator.training.run_info import RunInfo
+from simulator.training.prediction.exchange_load import scatter_traffic
+from simulator.training.prediction.tcp_time import Traffic
+from simulator.training.run_info import ELEMENT, RunInfo
 from simulator.training.runtime import Message, Node, Steps, Vector, joined
 
 HASH_BYTES = 32  # SHA-256
+PRODUCT_BYTES = 8  # one projection onto the random vector
 MAX_ITERATIONS = 10_000  # iteration limit of centered clipping
 PRECISION = 1e-6  # of its fixed point, relative to a radius below 1
 
@@ -95,11 +98,34 @@ def check(info: RunInfo, *, validators: int, **_: Any) -> Iterator[str]:
         )
 
 
-@declares_sizes(lambda **_: Sizes(all_gathers=3))
+def traffic(info: RunInfo, **_: Any) -> Iterator[Traffic]:
+    """Yield the steps of a round: the hashes, the slices, their centers and the verdicts."""
+    if info.parameters is None or info.workers < 2:
+        return
+    peers = np.array(info.hosts)
+    slice_bytes = info.parameters * ELEMENT * info.scale.bytes / len(peers)
+
+    def all_gather(size: float) -> Traffic:
+        return Traffic(len(peers) - 1, peers, np.roll(peers, -1), np.full(len(peers), size))
+
+    yield all_gather(HASH_BYTES * len(peers))
+    yield scatter_traffic(info, slice_bytes)
+    yield all_gather(slice_bytes)
+    yield all_gather(PRODUCT_BYTES * len(peers))
+
+
+def message_load(info: RunInfo, _predicted: float, **_: Any) -> MessageLoad:
+    """Return the load of one slice per pair of peers and three all-gathers per round."""
+    slices = info.workers * (info.workers - 1) * (info.rounds or 0)
+    return MessageLoad(point_to_point=slices, collective=3 * slices)
+
+
 @algorithm(
     uses=('contribution', 'all_gather', 'send', 'collect', 'recompute', 'apply'),
     vector_names={'worker': ('part', 'centre')},
     check=check,
+    traffic=traffic,
+    message_load=message_load,
     without={
         'aggregation': (
             'btard always uses centered clipping, because its verification holds only for '
@@ -189,7 +215,9 @@ def btard(
         if has_cheated or (node.byzantine and silent):  # an attacker did not wait for them
             banned = [node.id]
         accused = np.array(banned, np.int64).tobytes()
-        verdicts = yield node.all_gather(accused=accused, products=bytes(8 * len(peers)))
+        verdicts = yield node.all_gather(
+            accused=accused, products=bytes(PRODUCT_BYTES * len(peers))
+        )
         accusations = {
             verdict.source: np.frombuffer(verdict.accused, np.int64).tolist()
             for verdict in verdicts

@@ -17,6 +17,7 @@ from simulator.training.algorithms.all_reduce import InnerSteps
 from simulator.training.algorithms.all_reduce_checks import check_worker_counts, predict_traffic
 from simulator.training.exchange_rules import fits_exchange
 from simulator.training.memory import algorithm_state
+from simulator.training.prediction.exchange_load import all_reduce_load
 from simulator.training.prediction.sizes import Sizes, declares_sizes
 from simulator.training.runtime import Node, Steps
 from simulator.training.withholding import WAITS_UNTIL_TIMEOUT
@@ -37,6 +38,7 @@ FAMILY: dict[str, Any] = {
 ALL_REDUCES_CHANGES: dict[str, Any] = FAMILY | {
     'uses': ('train', 'all_reduce', 'apply'),
     'vector_names': {'worker': ()},
+    'message_load': all_reduce_load,
     'waits_for_all': lambda _, *, timeout, **__: timeout is None,
 }
 
@@ -298,6 +300,7 @@ def noloco(
 
 @algorithm(
     uses=('gradient', 'all_reduce', 'apply'),
+    message_load=all_reduce_load,
     vector_names={'worker': ()},
     without={
         'local_steps': 'demo exchanges momentum at every step. For local steps, use `sparse_loco`.'

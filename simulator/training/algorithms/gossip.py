@@ -13,6 +13,7 @@ from typing import Annotated
 
 from simulator.registry import PROTOCOLS
 from simulator.registry.formula import Formula
+from simulator.registry.message_load import MessageLoad
 from simulator.signatures import Choice
 from simulator.training.algorithm import choose_programs
 from simulator.training.gossip import checks
@@ -27,6 +28,9 @@ from simulator.training.runtime import Programs
     warnings=checks.warn_of_capped_receivers,
     diagnose=warn_of_late_peers,
     predict=checks.predict,
+    message_load=lambda _, predicted, **__: MessageLoad(
+        point_to_point=predicted, remedy='Set a sparse `overlay`, such as `expander`'
+    ),
     promises=checks.promises,
     bytes_formulas=lambda **_: [Formula('M N', lambda M, N: M * N)],
     default_f=checks.default_f,

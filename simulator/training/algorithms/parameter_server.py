@@ -96,6 +96,7 @@ def pull_model(node: Node, servers: Iterable[int]) -> Steps:
     check=checks.check,
     diagnose=warn_of_cacheable_fetches,
     predict=checks.predict,
+    message_load=checks.message_load,
     without={
         'timeout': (
             'Only `sync: bsp` supports a timeout. Set it there, for example `sync: {bsp: '

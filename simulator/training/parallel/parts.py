@@ -16,6 +16,7 @@ from simulator.learning import Learning, freeze_array
 from simulator.learning.arrays import Floats, Integers
 from simulator.learning.requests import GRADIENT
 from simulator.registry import ALL_REDUCES, TrainingProperties
+from simulator.registry.message_load import MessageLoad
 from simulator.signatures import Choice
 from simulator.signatures.options import Options
 from simulator.training.checkpoints import Checkpoints
@@ -121,6 +122,7 @@ class Plan:
             check=cls.check,
             predict=lambda info, **options: make_plan(info, **options).predict(),
             traffic=lambda info, **options: make_plan(info, **options).traffic(),
+            message_load=lambda _, predicted, **__: MessageLoad(collective=predicted),
             memory=lambda info, **options: make_plan(info, **options).memory(),
             shards=lambda workers, **options: max(1, workers // (options[cls.width] or workers)),
             splits_model=True,

@@ -24,8 +24,6 @@ class Sizes(NamedTuple):
         Computation of each worker before a call.
     may_stream : bool
         Whether a large schedule of a collective is generated step by step.
-    all_gathers : int
-        Ring all-gathers per round, if the program itself sends a slice to every worker.
     """
 
     vector_bytes: float = 0.0
@@ -33,7 +31,6 @@ class Sizes(NamedTuple):
     calls: int | None = None
     flops_per_call: float = 0.0
     may_stream: bool = False
-    all_gathers: int = 0
 
 
 def declares_sizes(sizes: Callable[..., Sizes]) -> Callable[[Entry], Entry]:

@@ -36,6 +36,12 @@ class Traffic(NamedTuple):
     source: Integers
     target: Integers
     size: Floats
+    weight: float = 1.0  # in a sample of the transfers, the number that each one represents
+
+    def travel(self, info: RunInfo) -> tuple[Floats, Floats]:
+        """Return the latency and the transmission time of each transfer, without TCP."""
+        weight = 1.0 if info.link_settings.sharing == 'none' else self.weight
+        return info.travel(self.source, self.target, weight * self.size)
 
 
 class _Times(NamedTuple):
@@ -106,7 +112,7 @@ class _Connections:
             routes = table.between(np.arange(table.network.nodes), step.source, step.target)
             store.take_routes()
             size = np.ascontiguousarray(step.size, float)
-            latency, sending = info.travel(step.source, step.target, size)
+            latency, sending = step.travel(info)
             alone, left = np.empty(len(routes)), step.repeats
             for repeat in range(1, MAX_REPEATS + 1):
                 time_alone(store.address, self.now, routes, size, alone)

@@ -8,6 +8,7 @@ from typing import Any
 from simulator.compression import compose_stages
 from simulator.diagnostics.errors import ScenarioError
 from simulator.registry import CLOCKS
+from simulator.registry.message_load import MessageLoad
 from simulator.signatures import Choice
 from simulator.training.algorithm_checks import uses_low_rank
 from simulator.training.options import MEAN
@@ -132,6 +133,18 @@ def predict(info: RunInfo, *, sync: Choice, shards: int | None, **options: Any) 
         # An attacker that delays its gradient leaves the sum of its machine.
         predicted['messages'] = Approximate(messages) if machines and info.byzantine else messages
     return predicted
+
+
+def message_load(
+    info: RunInfo, _predicted: float, *, shards: int | None, **options: Any
+) -> MessageLoad:
+    """Return the load of workers that exchange one model and one gradient with each server."""
+    flows = info.workers * (shards or info.servers)
+    return MessageLoad(
+        point_to_point=2.0 * flows * (info.rounds or 0),
+        concurrent_flows=0 if waits_for_all(info, **options) else flows,
+        remedy='Use fewer servers',
+    )
 
 
 def _count_flows(workers: int, machines: Sequence[Sequence[int]], shards: int) -> int:

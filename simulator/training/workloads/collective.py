@@ -17,6 +17,7 @@ from simulator.collectives.formulas import traffic_formulas
 from simulator.collectives.pipelined import PipelinedAllReduce
 from simulator.diagnostics.notices import warn
 from simulator.registry import COLLECTIVES, TrainingProperties
+from simulator.registry.message_load import MessageLoad
 from simulator.signatures import Choice
 from simulator.training.experiment import Experiment
 from simulator.training.prediction.approximate import Approximate
@@ -26,6 +27,7 @@ from simulator.training.prediction.collective_plan import (
     flow_traffic,
     predict_collectives,
 )
+from simulator.training.prediction.exchange_load import collective_load, messages_per_call
 from simulator.training.prediction.sizes import Sizes, declares_sizes
 from simulator.training.prediction.tcp_time import tcp_seconds
 from simulator.training.run_info import RunInfo
@@ -81,6 +83,11 @@ def unused_settings(*, algorithm: Choice, work: float, **_: Any) -> dict[str, st
     return reasons | {'speed': no_work, 'stragglers': no_work}
 
 
+def _message_load(info: RunInfo, _predicted: float, *, repeat: int, **options: Any) -> MessageLoad:
+    messages = repeat * messages_per_call(info, info.workers, options, options['bytes'])
+    return collective_load(messages, options)
+
+
 def _sizes(*, repeat: int, work: float, stream: bool | None, **options: Any) -> Sizes:
     return Sizes(
         vector_bytes=options['bytes'],
@@ -94,6 +101,7 @@ def _sizes(*, repeat: int, work: float, stream: bool | None, **options: Any) -> 
 @TrainingProperties(
     check=check,
     predict=predict,
+    message_load=_message_load,
     learns=False,
     bytes_formulas=lambda *, algorithm, repeat, **_: traffic_formulas(algorithm, once=repeat == 1),
     metrics=('time_per_call', 'bus_bandwidth', 'bytes_sent', 'busiest_link'),

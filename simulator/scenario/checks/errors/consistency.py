@@ -512,7 +512,7 @@ def _check_training(setup: RunSetup, memory: float) -> Iterator[Violation]:
             failed = True
             yield Violation(place, message, at_key=True)
         if predictions is not None and not failed:
-            warn_of_many_messages(scenario, info, predictions)
+            yield from _try_build(place, lambda: warn_of_many_messages(scenario, info, predictions))
             warn_of_transport_limitations(info)
             factor = yield from _try_build(
                 place, lambda: estimate_slowdown(scenario, info, predictions)

@@ -1,4 +1,4 @@
-"""Estimate the transfers of one round before a run, for the comparison with TCP."""
+"""Estimate the transfers of one round before a run, for the warnings that need their time."""
 
 from __future__ import annotations
 
@@ -16,13 +16,13 @@ from simulator.signatures import Choice
 from simulator.training import RunInfo
 from simulator.training.machines.grouping import gpus_by_node
 from simulator.training.prediction.collective_plan import Collective
+from simulator.training.prediction.exchange_load import scatter_traffic, scatters_packets
 from simulator.training.prediction.sizes import sizes_of
 from simulator.training.prediction.tcp_time import Traffic
 from simulator.training.run_info import nodes_with
 from simulator.training.scale import ELEMENT
 
 MAX_SAMPLED_PAIRS = 256  # of neighboring workers
-MAX_SAMPLED_PARTNERS = 32  # of a worker that sends to all others
 LATE_STEP = 10**6  # after the warmup of any compressor
 
 
@@ -45,6 +45,8 @@ def typical_traffic(
         algorithm.properties, CollectiveProperties
     )
     if isinstance(size, float) and is_collective and info.workers > 1:
+        if scatters_packets(options):  # the slices, and then their sums
+            return [scatter_traffic(info, size / info.workers)] * 2
         if options.get('compression') and options.get('exchange') == 'gather':
             size *= info.workers  # every chunk is one worker's whole packet
         return Collective.of(info, algorithm, size).traffic(size, sizes.calls or 1)
@@ -71,41 +73,10 @@ def typical_traffic(
     ]
 
 
-def sliced_traffic(training: Choice, info: RunInfo) -> list[Traffic]:
-    """Return the transfers of a round in which each worker aggregates one slice of the vector.
-
-    A sample of each worker's partners carries the bytes of all. The list is empty for other
-    algorithms, and if the sizes are unknown.
-    """
-    sizes = sizes_of(training)
-    if not (sizes.all_gathers or scatters_packets(training)):
-        return []
-    size = _vector_bytes(info, {'compression': [], **training.options}, 'compression', sizes.pieces)
-    if size is None:
-        return []
-    workers = np.array(info.hosts)
-    others = len(workers) - 1
-    distances = np.linspace(1, others, min(others, MAX_SAMPLED_PARTNERS)).astype(int)
-    source = np.tile(workers, len(distances))
-    target = np.concatenate([np.roll(workers, -distance) for distance in distances])
-    scatter = Traffic(1, source, target, np.full(len(source), size * others / len(source)))
-    if not sizes.all_gathers:
-        return [scatter, scatter]
-    # Together, the all-gathers carry about one vector.
-    chunks = np.full(len(workers), size / len(workers) / sizes.all_gathers)
-    return [scatter, Traffic(sizes.all_gathers * others, workers, np.roll(workers, -1), chunks)]
-
-
-def scatters_packets(training: Choice) -> bool:
-    """Return whether all workers exchange compressed slices directly, whatever the `algorithm`."""
-    options = {} if training.is_custom else training.options
-    algorithm = options.get('algorithm')
-    has_levels = isinstance(algorithm, Choice) and algorithm.properties.levels
-    return options.get('exchange') == 'scatter' and not has_levels
-
-
 def _checked_step(step: Any, info: RunInfo) -> Traffic:
     """Convert a step that an algorithm's `traffic` property has yielded."""
+    if isinstance(step, Traffic):  # from a built-in algorithm
+        return step
     hosts = info.routes.network.hosts
     with suppress(TypeError, ValueError):
         repeats, *columns = step

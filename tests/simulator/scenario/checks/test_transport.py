@@ -114,6 +114,8 @@ def test_the_factor_is_that_of_one_far_client_among_near_ones(tmp_path):
         ],
         ['training={pipeline: {stages: 2, micro_batches: 8}}', NO_SERVER],
         ['training=tensor_parallel', NO_SERVER],
+        ['training={all_reduce: {compression: [int8], exchange: scatter}}', NO_SERVER],
+        ['training={btard: {validators: 0}}', NO_SERVER],
     ],
 )
 def test_check_predicts_the_factor_of_a_compressed_or_split_run(tmp_path, sets):
