@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from collections.abc import Sequence
 from itertools import combinations
 from typing import Final
 
@@ -13,6 +14,7 @@ _REQUIRED_OF_PAIR: Final = 0.55
 # Allowances on the time that both variants save, whose errors could exceed a small gap.
 _REPLAY_ERROR: Final = 0.05
 _BOUND_ERROR: Final = 0.2
+_LARGE_SAVING: Final = 0.35  # of a round, from which a part of the bottleneck is named too
 _VISIBLE: Final = 0.1  # of the gap, below which a cause counts as absent from the path
 
 
@@ -50,3 +52,17 @@ def main_causes(slower: Split, faster: Split | None = None) -> tuple[str, ...]:
             return (cause,)
     pairs = (pair for pair in combinations([*visible, *hidden], 2) if pair[0] in visible)
     return next((pair for pair in pairs if closed(pair) >= _REQUIRED_OF_PAIR), ())
+
+
+def saving(cause: str, split: Split) -> float:
+    """Estimate the fraction of a round that the removal of *cause* saves."""
+    return 1 - split.seconds_without([cause]) / split.seconds
+
+
+def costly_part(cause: str, splits: Sequence[Split]) -> str | None:
+    """Return a part of *cause* that is large in all *splits*, if its removal saves much in one."""
+    for part in CAUSES[cause].includes:
+        is_large = all(split.fractions[part] >= _LARGE_SAVING for split in splits)
+        if is_large and any(saving(part, split) >= _LARGE_SAVING for split in splits):
+            return part
+    return None

@@ -22,6 +22,7 @@ from analysis.metrics.critical import is_traceable, sample_rounds, trace_back
 from analysis.metrics.curves import round_ends
 from analysis.metrics.tasks import NO_LINK, Tasks, overlap_integrals
 from analysis.text import number
+from simulator.results.measures import measure_of
 
 MAX_SEEDS: Final = 5
 """Number of seeds whose traces are read."""
@@ -57,6 +58,8 @@ class RunSplit:
         The time at which the last of these rounds ended.
     fractions : dict
         The fraction of the critical path by cause; empty if the traces have no path.
+    is_asynchronous : bool
+        Whether the rounds have no barrier.
     link_times, slow_times : dict
         The path's time for `bandwidth` by link and for `straggler` by device, in arbitrary units.
     """
@@ -70,7 +73,7 @@ class RunSplit:
         self._rows_per_round = max(1.0, (run.rows('messages') + run.rows('spans')) / len(ends))
         roles = hosts(run)['role']
         self._servers = set(roles.index[roles == 'server'].tolist())
-        self._is_asynchronous = False
+        self.is_asynchronous = False
         self.link_times = defaultdict[int, float](float)
         self.slow_times = defaultdict[int, float](float)
         # Without a barrier, each worker has a path of its own. Otherwise the only key is None.
@@ -108,7 +111,7 @@ class RunSplit:
         """The first rounds, if they have a barrier, are typical of the run, and are not huge."""
         count = min(len(self._rounds), max(2, int(_REPLAYED_ROWS / self._rows_per_round)))
         is_huge = count * self._rows_per_round > _ROWS_AT_ONCE
-        if self._is_asynchronous or is_huge or self.fractions['outage'] > 0.01:
+        if self.is_asynchronous or is_huge or self.fractions['outage'] > 0.01:
             return None
         end = self._edges[count]
         tasks = Tasks(self.run, 0, end)
@@ -123,9 +126,9 @@ class RunSplit:
         read = min(count, max(1, int(_ROWS_AT_ONCE / self._rows_per_round)))
         tasks = Tasks(self.run, 0, edges[read])
         self._loads = _loads(self.run, tasks, edges[-1] * read / count)
-        self._is_asynchronous = self._lacks_barrier(tasks)
+        self.is_asynchronous = self._lacks_barrier(tasks)
         is_typical = abs(edges[read] / read / (edges[-1] / count) - 1) <= _REPRESENTATIVE
-        if self._is_asynchronous and is_typical and (cycles := _cycles(tasks)):
+        if self.is_asynchronous and is_typical and (cycles := _cycles(tasks)):
             yield from cycles
             return
         durations = np.diff(edges).clip(min=0).astype(float)
@@ -229,8 +232,11 @@ def split_rounds(group: Group, by: str = 'time_per_round') -> Split | None:
 
 def reaches_target(group: Group, by: str) -> bool:
     """Return whether *by* is a time to a target that every run of *group* reached by training."""
-    return 'time_to_' in by and all(
-        run.summary.get(by) and run.summary.get(_rounds_column(by)) for run in group.runs
+    measure = measure_of(by)
+    return (
+        measure.timing == 'total'
+        and bool(measure.model)
+        and all(run.summary.get(by) and run.summary.get(_rounds_column(by)) for run in group.runs)
     )
 
 

@@ -43,6 +43,7 @@ MeasureName = Literal[
 
 Kind = Literal['seconds', 'bytes', 'bytes_per_second', 'bus_bandwidth', 'share', 'number']
 Direction = Literal['lowest', 'highest', 'neither']
+Timing = Literal['', 'total', 'round', 'sample']
 ScoredModel = Literal['', 'global', 'node_mean', 'personal', 'local']
 ScoredData = Literal[
     '',
@@ -110,6 +111,9 @@ class Measure(NamedTuple):
         Its key in the summary and its column in `totals()`, if that differs from its name.
     primary : bool
         Whether comparisons and reports list it without being asked to.
+    timing : {'', 'total', 'round', 'sample'}
+        The simulated time that determines it: that of all rounds, of one round or call, or per
+        sample. It is '' if the metric is neither a time nor a rate.
     """
 
     title: str
@@ -120,6 +124,7 @@ class Measure(NamedTuple):
     data: ScoredData = ''
     column: str = ''
     primary: bool = False
+    timing: Timing = ''
 
     @property
     def diverged(self) -> float | None:
@@ -146,7 +151,7 @@ _ON_VALIDATION: Final[Mapping[str, Any]] = {'model': 'global', 'data': 'validati
 
 METRICS: Final[Mapping[str, Measure]] = {
     'time_to_target': _primary(
-        'time to {target}', 'seconds', wins='reached {target} first', **_ON_TEST_SET
+        'time to {target}', 'seconds', wins='reached {target} first', timing='total', **_ON_TEST_SET
     ),
     'rounds_to_target': _primary(
         'rounds to {target}', wins='reached {target} in the fewest rounds', **_ON_TEST_SET
@@ -173,16 +178,22 @@ METRICS: Final[Mapping[str, Measure]] = {
     ),
     'final_loss': _primary('final test loss', column='test_loss', **_ON_TEST_SET),
     'final_perplexity': _primary('final test perplexity', column='test_perplexity', **_ON_TEST_SET),
-    'time_per_round': _primary('time per round', 'seconds', wins='had the shortest rounds'),
-    'time_per_epoch': _primary('time per epoch', 'seconds', wins='had the shortest epochs'),
-    'throughput': _primary('throughput', best='highest'),
+    'time_per_round': _primary(
+        'time per round', 'seconds', wins='had the shortest rounds', timing='round'
+    ),
+    'time_per_epoch': _primary(
+        'time per epoch', 'seconds', wins='had the shortest epochs', timing='sample'
+    ),
+    'throughput': _primary('throughput', best='highest', timing='sample'),
     'bytes_sent': _primary('bytes sent', 'bytes', wins='sent the fewest bytes', column='bytes'),
     'busiest_link': _primary(
         'bytes over the busiest link', 'bytes', wins='sent the fewest bytes over its busiest link'
     ),
-    'time_per_call': _primary('time per call', 'seconds', wins='took the least time'),
-    'bus_bandwidth': _primary('bus bandwidth', 'bus_bandwidth', 'highest'),
-    'makespan': _primary('makespan', 'seconds', wins='finished first'),
+    'time_per_call': _primary(
+        'time per call', 'seconds', wins='took the least time', timing='round'
+    ),
+    'bus_bandwidth': _primary('bus bandwidth', 'bus_bandwidth', 'highest', timing='round'),
+    'makespan': _primary('makespan', 'seconds', wins='finished first', timing='round'),
     'peak_memory': _primary('peak memory of a device', 'bytes'),
     'first_layer_gradient': _primary(
         'initial gradient norm ratio (first to last layer)', best='highest'
@@ -207,11 +218,11 @@ METRICS: Final[Mapping[str, Measure]] = {
     'samples': _other('number of training samples'),
     'messages': _other('number of messages'),
     'updates': _other('number of server updates', best='highest'),
-    'simulated_seconds': _other('simulated time', 'seconds'),
+    'simulated_seconds': _other('simulated time', 'seconds', timing='total'),
     'wall_seconds': _other('wall-clock time', 'seconds'),
     'messages_per_wall_second': _other('number of messages per wall-clock second', best='highest'),
     'updates_per_second': _other('number of updates per second', best='highest'),
-    'rounds_per_second': _other('number of rounds per second', best='highest'),
+    'rounds_per_second': _other('number of rounds per second', best='highest', timing='round'),
     'train_loss': _other('final batch loss', model='local', data='training_batches'),
     'train_set_loss': _other('final loss on the training set', model='global', data='training_set'),
     'val_loss': _other('validation loss', **_ON_VALIDATION),
@@ -238,16 +249,16 @@ METRICS: Final[Mapping[str, Measure]] = {
     'compression_down_ratio': _other('downlink compression ratio', best='highest'),
     'server_distance': _other('distance between honest servers'),
     'lie_error': _other('relative error of corrupted chunks'),
-    'step_seconds': _other('step time', 'seconds'),
-    'samples_per_second': _other('steady-state throughput', best='highest'),
-    'tokens_per_second': _other('throughput in tokens per second', best='highest'),
-    'mfu': _other('model FLOPs utilization', 'share', 'highest'),
-    'goodput': _other('goodput', 'share', 'highest'),
+    'step_seconds': _other('step time', 'seconds', timing='round'),
+    'samples_per_second': _other('steady-state throughput', best='highest', timing='sample'),
+    'tokens_per_second': _other('throughput in tokens per second', best='highest', timing='sample'),
+    'mfu': _other('model FLOPs utilization', 'share', 'highest', timing='sample'),
+    'goodput': _other('goodput', 'share', 'highest', timing='sample'),
     'peak_memory_bytes': _other('peak memory per GPU', 'bytes'),
     'client_accuracy': _other('mean accuracy per client', 'share', 'highest', **_ON_CLIENTS),
     'client_loss': _other('mean loss per client', **_ON_CLIENTS),
     'client_time_to_target': _other(
-        "time to {target} on the clients' test splits", 'seconds', **_ON_CLIENTS
+        "time to {target} on the clients' test splits", 'seconds', timing='total', **_ON_CLIENTS
     ),
     'client_rounds_to_target': _other(
         "rounds to {target} on the clients' test splits", **_ON_CLIENTS

@@ -15,6 +15,7 @@ from analysis.metrics import hosts
 from analysis.report.figures.panels import HALF, Figure, Mark, Panel, swatch
 from analysis.report.figures.parallelism import is_one_plan
 from analysis.report.study import Study
+from analysis.report.summary.focus import explained_groups
 
 _DOMINANT: Final = 0.95
 _VISIBLE: Final = 0.002  # fraction of a bar, about the width of a line
@@ -22,7 +23,7 @@ _VISIBLE: Final = 0.002  # fraction of a bar, about the width of a line
 
 def cause_figure(study: Study) -> Figure | None:
     """Return the figure, or None without traces or if all its bars would be the same."""
-    groups, condition = study.breakdowns
+    groups, condition = explained_groups(study)
     by = study.criterion.by
     # a single worker computes all the time and sends nothing
     traced = [g for g in groups if g.first.rows('spans') and len(hosts(g.first)) > 1]

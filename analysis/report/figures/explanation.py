@@ -24,6 +24,7 @@ from analysis.report.figures.main_figure import dot_figure, main_curve, variant_
 from analysis.report.figures.panels import HALF, Figure, Panel
 from analysis.report.figures.redundancy import has_one_part
 from analysis.report.study import Study
+from analysis.report.summary.focus import explained_groups
 
 MAX_WIDTH: Final = 480.0
 """Width, in points, up to which a main figure is legible in half of the page."""
@@ -69,7 +70,7 @@ def explanation(study: Study, main: Figure | None, details: Iterable[Figure]) ->
 
 def _rounds_to_target(study: Study) -> Figure | None:
     """Return the rounds to the target if only they differ, because all rounds take equally long."""
-    groups, condition = study.breakdowns
+    groups, condition = explained_groups(study)
     if study.criterion.by != 'time_to_target' or len(groups) < 2:
         return None
     criterion = Criterion(groups, 'rounds_to_target')

@@ -19,6 +19,7 @@ from analysis.figures.parallelism import (
 from analysis.groups import Group
 from analysis.report.figures.panels import HALF, Figure, Mark, Panel, patch
 from analysis.report.study import Study
+from analysis.report.summary.focus import explained_groups
 
 _FIGURES = (
     (
@@ -48,7 +49,7 @@ _FIGURES = (
 
 def plan_figures(study: Study) -> Iterator[Figure]:
     """Yield figures that break down step time, traffic, GPU memory and goodput, where recorded."""
-    candidates, condition = study.breakdowns
+    candidates, condition = explained_groups(study)
     for key, title, caption, draw, parts in _FIGURES:
         groups = [group for group in candidates if any(mean_parts(group, key).values())]
         if not groups:

@@ -2,8 +2,8 @@
 
 from __future__ import annotations
 
-from collections.abc import Sequence
-from math import degrees, isclose
+from collections.abc import Mapping, Sequence
+from math import degrees
 from statistics import fmean
 from typing import Final
 
@@ -12,62 +12,86 @@ from markupsafe import Markup
 
 from analysis.groups import Group
 from analysis.load import Run
-from analysis.metrics.robustness import byzantine
-from analysis.report.phrases import bold, say, series
-from analysis.report.study import Study
+from analysis.measures import Criterion
+from analysis.metrics.robustness import aggregation, configured_f, counted_inputs
+from analysis.report.phrases import bold, say
+from analysis.report.summary.outcomes import Comparison, leads
 from analysis.text import share
 
-_MAX_NAMED: Final = 3
+_OFTEN: Final = 0.1  # fraction of the aggregations
+_WIDER: Final = 10.0  # degrees by which two angles must differ
+_NOTHING: Final = Markup('')
+
+Names = Mapping[Group, Markup]
 
 
-def attack_clause(study: Study) -> Markup:
-    """Report how often rules chose an attacker, and how far their aggregates were deflected.
+def attack_clause(criterion: Criterion, ranked: Sequence[Group], names: Sequence[Markup]) -> Markup:
+    """Give the measurement that bears most on the results of the *ranked* groups, or ''.
 
-    The deflection is left out if the choices of the worst rule are known.
-    In a sweep, this concerns the attacked condition with the worst result. Returns '' if no attack
-    was measured, or if the study compares traffic or memory.
+    *names* are phrases such as 'with median'.
     """
-    criterion, design = study.criterion, study.design
-    attacked = {group: place for (_, place), group in design.cells.items() if _is_measured(group)}
-    ranked = criterion.ranked(attacked)
-    if not ranked or criterion.measure.kind == 'bytes':
-        return Markup('')
-    condition = attacked[ranked[-1]]
-    groups = study.named([group for group in ranked if attacked[group] == condition])
-    is_named = len(design.variants) > 1
-    clauses = [_selections(groups, is_named=is_named)]
-    if not clauses[0] or not _has(groups[-1], 'byzantine_share'):
-        clauses.append(_angles(groups, is_named=is_named))
-    clause = Markup('; ').join(filter(None, clauses))
-    where = design.where(condition)
-    return say('{}, {}', where, clause) if where and clause else clause
-
-
-def _is_measured(group: Group) -> bool:
-    is_attacked = byzantine(group.first) > 0
-    return is_attacked and (_has(group, 'byzantine_share') or _has(group, 'aggregate_angle'))
+    named = {g: say(' {}', name) if name else name for g, name in zip(ranked, names, strict=True)}
+    best, *others = ranked
+    comparisons = [Comparison(best, group, criterion.test(group, best)) for group in others]
+    beaten = [
+        pair.behind
+        for pair in comparisons
+        if leads([pair]) or (criterion.arrived(best) and not criterion.arrived(pair.behind))
+    ]
+    worst = beaten[-1] if beaten else None if others else best
+    if worst is None:
+        return _selections(ranked, named)
+    if clause := _excess_attackers(best, worst, named):
+        return clause
+    if _has(worst, 'byzantine_share'):
+        return _selections(ranked, named)
+    # That a rule chose attackers qualifies its result, whatever its rank.
+    is_fooled = any((group.first.summary.get('byzantine_share') or 0) > 0.5 for group in ranked)
+    angles = _NOTHING if is_fooled else _angles(ranked, beaten, named)
+    return angles or _selections(ranked, named)
 
 
 def _has(group: Group, metric: str) -> bool:
     return all(run.summary.get(metric) is not None for run in group.runs)
 
 
-def _best_and_worst(ranked: list[Group]) -> list[Group]:
-    """Return the leading groups, which a headline compares, and the last one."""
-    return ranked[:-1][: _MAX_NAMED - 1] + ranked[-1:]
+def _excess_attackers(best: Group, worst: Group, names: Names) -> Markup:
+    """Say how often the *worst* group had more than `f` attackers, unless the *best* had too."""
+    f = configured_f(worst.first)
+    excess = _exceeded_fraction(worst) - (0.0 if best is worst else _exceeded_fraction(best))
+    if f is None or excess < _OFTEN:
+        return _NOTHING
+    often = _how_often(_exceeded_fraction(worst), 'aggregation')
+    return say('the rule received more attackers than it tolerates in {}{}', often, names[worst])
 
 
-def _selections(groups: Sequence[Group], *, is_named: bool) -> Markup:
-    """Say in how many rounds the rules that select updates selected a Byzantine one."""
-    selecting = [group for group in groups if _has(group, 'byzantine_share')]
+def _exceeded_fraction(group: Group) -> float:
+    counts = [counted_inputs(run) for run in group.runs]
+    return fmean(count['exceeded'] / count['aggregations'] if count else 0.0 for count in counts)
+
+
+def _selections(ranked: Sequence[Group], names: Names) -> Markup:
+    """Say how often the best and the worst rule that select updates selected a Byzantine one."""
+    selecting = [group for group in ranked if _has(group, 'byzantine_share')]
+    rules = {name for group in ranked for name in aggregation(group.first) or ()}
+    are_rules = len(rules) > 1 and len({group.index for group in ranked}) > 1
     parts: list[Markup] = []
-    for group in _best_and_worst(selecting):
-        if fractions := [value for run in group.runs for value in _selected_fractions(run)]:
-            name = bold(group) if is_named else 'the rule'
-            verb = 'did so' if parts else 'chose an attacker'
-            outcome = f'{verb} in {_how_often(fractions)}' if any(fractions) else f'never {verb}'
-            parts.append(say('{} {}', name, outcome))
-    return series(parts) if parts else Markup('')
+    for group in selecting[:1] + selecting[1:][-1:]:
+        if not (fractions := [value for run in group.runs for value in _selected_fractions(run)]):
+            continue
+        rounds = fmean(fraction > 0 for fraction in fractions)
+        often = f'in {_how_often(rounds, "round")}'
+        if share(rounds) != share(fmean(fractions)):
+            often += f' ({share(fmean(fractions))} of the selected updates)'
+        if parts:
+            outcome = f'did so {often}' if rounds else 'never did'
+        else:
+            outcome = f'chose an attacker {often}' if rounds else 'never chose an attacker'
+        if are_rules:
+            parts.append(say('{} {}', bold(group), outcome))
+        else:
+            parts.append(say('{}{}{}', '' if parts else 'the rule ', outcome, names[group]))
+    return Markup(', and ').join(parts)
 
 
 def _selected_fractions(run: Run) -> list[float]:
@@ -75,24 +99,27 @@ def _selected_fractions(run: Run) -> list[float]:
     return rows['value'].tolist()
 
 
-def _how_often(fractions: Sequence[float]) -> str:
-    rounds = fmean(fraction > 0 for fraction in fractions)
-    if rounds > 0.99:
-        text = 'every round' if rounds == 1 else 'over 99 % of the rounds'
-    else:
-        text = f'{share(rounds)} of the rounds'
-    if isclose(rounds, fmean(fractions)):
-        return text
-    return f'{text} ({share(fmean(fractions))} of the selected updates)'
+def _how_often(fraction: float, noun: str) -> str:
+    if fraction == 1:
+        return f'every {noun}'
+    return f'{"over 99 %" if fraction > 0.99 else share(fraction)} of the {noun}s'
 
 
-def _angles(groups: Sequence[Group], *, is_named: bool) -> Markup:
-    """Give the mean angle between the aggregate and the honest mean, for the best and the worst."""
-    measured = [group for group in groups if _has(group, 'aggregate_angle')]
-    parts = []
-    for group in _best_and_worst(measured):
-        angle = degrees(fmean(run.summary['aggregate_angle'] for run in group.runs))
-        name = say(' with {}', bold(group)) if is_named else ''
-        parts.append(say('{} degrees{}', round(angle), name))
-    template = 'the angle between the aggregate and the mean of the honest updates averaged {}'
-    return say(template, series(parts)) if parts else Markup('')
+def _angles(ranked: Sequence[Group], beaten: Sequence[Group], names: Names) -> Markup:
+    """Give the deflection of the best and the worst aggregate, if it agrees with the ranking."""
+    angles = {
+        group: degrees(fmean(run.summary['aggregate_angle'] for run in group.runs))
+        for group in ranked
+        if _has(group, 'aggregate_angle')
+    }
+    shown = [*beaten[-1:], ranked[0]]
+    if not angles.keys() >= {*shown}:
+        return _NOTHING
+    if beaten:
+        leading = max(angle for group, angle in angles.items() if group not in beaten)
+        smallest = min(angle for group, angle in angles.items() if group in beaten)
+        if angles[beaten[-1]] < leading + _WIDER or smallest < angles[ranked[0]] - _WIDER:
+            return _NOTHING
+    parts = [say('{} degrees{}', round(angles[group]), names[group]) for group in shown]
+    template = 'the aggregate deviated from the honest mean by an average of {}'
+    return say(template, Markup(', versus ').join(parts))

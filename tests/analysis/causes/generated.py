@@ -42,6 +42,7 @@ CAUSES = (
     'aggregation',
     'compression',
     'outage',
+    'more work',
 )
 NEGLIGIBLE = 1e-3
 
@@ -79,6 +80,10 @@ def generate(seed, without=()):
     if 'top-k' in variants:
         times = {'encode_time': f'{2 * scale("compression"):f} ms'}
         variants['top-k'] = {'training': {'all_reduce': ALGORITHMS['top-k']['all_reduce'] | times}}
+    if 'more work' in without:
+        for variant in variants.values():
+            if 'fedavg' in variant['training']:
+                variant['training'] = {'fedavg': {'local_steps': 1}}
     return {
         'stop': {'rounds': 10},
         'evaluate': {'every': '10 rounds'},

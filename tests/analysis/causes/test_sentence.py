@@ -11,6 +11,7 @@ from analysis.causes.split import split_rounds
 from analysis.figures.style import ACTIVITY_COLOURS
 from analysis.load import load
 from analysis.metrics import critical_shares
+from analysis.report.figures.causes import cause_figure
 from analysis.report.render import pdf
 from analysis.report.render.files import save
 from analysis.report.render.page import brief, content
@@ -165,30 +166,6 @@ def test_a_bottleneck_that_hides_computing_has_no_percentage(simulate, training,
     assert ('%' not in sentence(study)) == is_overlapped
 
 
-@pytest.mark.parametrize('batch', [8, 16])
-def test_plans_are_compared_by_the_parts_of_steps_with_equal_work(simulate, batch):
-    study = simulate(
-        '10 Gb/s',
-        cluster={
-            'topology': {'gpu_nodes': {'workers': 4, 'gpus_per_node': 1}},
-            'device': {'preset': 'H100', 'stack': 'megatron'},
-        },
-        learning={'simulate_as': 'llama3_8b'},
-        training='single_worker',
-        compare={'by': 'tokens_per_second'},
-        variants={
-            'TP': {'parallelism': {'tensor': 4, 'global_batch_size': 8}},
-            'PP': {'parallelism': {'pipeline': 4, 'global_batch_size': batch}},
-        },
-    )
-    tensor = study.groups[0].first.summary['parallelism']['step']['tensor']
-    expected = (
-        f'Compared with PP, a step with TP spends {tensor:.3g} s more on '
-        'tensor-parallel communication.'
-    )
-    assert sentence(study) == (expected if batch == 8 else '')
-
-
 @pytest.mark.parametrize(('lr', 'is_tie'), [(0.32, True), (0.36, False)])
 def test_only_a_significant_gap_is_explained_by_the_number_of_rounds(simulate, lr, is_tie):
     study = simulate(
@@ -296,7 +273,7 @@ def test_the_rounds_to_the_target_agree_with_the_totals(simulate):
 @pytest.mark.parametrize(
     ('by', 'rounds'),
     [
-        ('time_to_target', 'with uneven, time ran out after 2 rounds, and reaching the target'),
+        ('time_to_target', 'with uneven, time ran out after 2 rounds.'),
         ('final_accuracy', 'with equal, the time limit allows 25 rounds instead of 2.'),
     ],
 )
@@ -319,9 +296,8 @@ def test_a_target_missed_at_a_limit_on_rounds_is_not_blamed_on_a_slow_worker(sim
         variants={'large': {}, 'small': small_steps},
         vary={'seed': [1, 2]},
     )
-    assert sentence(study).endswith(
-        'with small, it was not reached after 20, and the rounds are about equally long.'
-    )
+    assert sentence(study).startswith('The target was not reached in 20 rounds with small, but')
+    assert 'slow worker' not in sentence(study)
     assert 'followed by' not in headline(study)[0]
 
 
@@ -329,7 +305,7 @@ def test_a_sweep_explains_why_the_lead_changes(simulate):
     vary = {'cluster.link.bandwidth': ['10 Mb/s', '10 Gb/s']}
     assert sentence(simulate(latency='50 us', variants=RING_AND_SERVER, vary=vary)) == (
         "At a bandwidth of 10 Mb/s, server falls behind because of the bandwidth of the server's "
-        'link; at a bandwidth of 10 Gb/s, ring falls behind because of latency.'
+        'link; at 10 Gb/s, ring falls behind because of latency.'
     )
 
 
@@ -338,8 +314,9 @@ def test_a_throughput_is_explained_by_the_time_and_the_samples_of_a_round(simula
     study = simulate(
         latency='10 us', training='all_reduce', compare={'by': 'throughput'}, vary=vary
     )
-    assert sentence(study).endswith(
-        'latency; at 4 workers, it processes 128 samples instead of 64.'
+    assert sentence(study) == (
+        'A round processes 64 samples in 1.04 ms at 2 workers, versus 128 in 1.12 ms at 4 workers; '
+        'the extra time is largely because of latency.'
     )
 
 
@@ -354,7 +331,7 @@ def test_there_is_no_sentence_without_the_traces(simulate, record):
     ('attack', 'expected'),
     [
         ({'alie': {'z': 0.1}}, 'Krum chose an attacker in every round'),
-        ('gaussian', 'Krum never chose an attacker; the angle between the aggregate and'),
+        ('gaussian', 'The aggregate deviated from the honest mean'),
     ],
 )
 def test_under_attack_the_choices_of_a_rule_are_reported(simulate, attack, expected):
@@ -370,17 +347,128 @@ def test_a_rule_that_selects_nothing_is_described_by_its_angle(simulate):
     adversary = {'workers': {'count': 2, 'attack': 'gaussian'}}
     study = simulate(compare={'by': 'final_accuracy'}, adversary=adversary)
     angles = study.runs[0].table('metrics').query('metric == "aggregate_angle"')['value']
-    assert sentence(study).endswith(f'averaged {np.degrees(angles.mean()):.0f} degrees.')
+    assert sentence(study).endswith(f'average of {np.degrees(angles.mean()):.0f} degrees.')
 
 
-def test_the_angles_include_the_second_best_rule(simulate):
-    rules = ('mean', 'median', 'trimmed_mean')
+@pytest.mark.parametrize(('lr', 'agrees'), [(0.3, True), (1e-6, False)])
+def test_angles_are_given_only_if_they_agree_with_the_ranking(simulate, lr, agrees):
+    """The median deflects less, but loses with a tiny learning rate."""
+    median = server(aggregation='median') | {'learning': {'optimizer': {'sgd': {'lr': lr}}}}
+    study = simulate(
+        stop={'rounds': 10},
+        compare={'by': 'final_accuracy'},
+        adversary={'workers': {'count': 2, 'attack': {'gaussian': {'std': 1}}}},
+        variants={'mean': {}, 'median': median},
+    )
+    assert headline(study)[0].striptags().startswith('Median' if agrees else 'Mean')
+    assert ('degrees with mean, versus' in sentence(study)) if agrees else not sentence(study)
+
+
+@pytest.mark.filterwarnings('ignore')
+def test_more_attackers_than_f_are_reported(simulate):
     study = simulate(
         compare={'by': 'final_accuracy'},
         adversary={'workers': {'count': 2, 'attack': 'gaussian'}},
-        variants={rule: server(aggregation=rule) for rule in rules},
+        variants={f'f={f}': server(aggregation={'trimmed_mean': {'f': f}}) for f in (1, 2)},
     )
-    assert all(f'degrees with {rule}' in sentence(study) for rule in rules)
+    assert sentence(study).endswith('than it tolerates in every aggregation with f=1.')
+
+
+def test_an_attack_is_not_said_to_choose(simulate):
+    attacks = {'ALIE': {'alie': {'z': 0.1}}, 'noise': 'gaussian'}
+    variants = {
+        name: {'adversary': {'workers': {'count': 2, 'attack': attack}}}
+        for name, attack in attacks.items()
+    }
+    study = simulate(compare={'by': 'final_loss'}, variants=variants, **server(aggregation='krum'))
+    assert sentence(study).startswith('The rule')
+    assert 'in every round with ALIE' in sentence(study)
+
+
+@pytest.mark.parametrize(
+    ('training', 'key', 'latency'),
+    [
+        ({'fedbuff': {'concurrency': 8}}, 'training.fedbuff.buffer_size', '1 us'),
+        ({'fedbuff': {'concurrency': 8}}, 'training.fedbuff.buffer_size', '1 s'),
+        ('all_reduce', 'training.all_reduce.local_steps', '1 us'),
+        ('fedavg', 'training.fedavg.local_epochs', '1 us'),
+        ('parameter_server', 'learning.batch_size', '1 us'),
+    ],
+)
+def test_more_work_per_round_is_not_blamed_on_computing(simulate, training, key, latency):
+    cluster = {'device': {'speed': '10 Mflop/s'}}
+    study = simulate(latency=latency, cluster=cluster, training=training, vary={key: [2, 8]})
+    assert sentence(study).endswith('because of more work per round (4 times as many samples).')
+
+
+def test_more_but_slower_devices_are_not_excused_by_their_work(simulate):
+    few = {'topology': {'star': {'workers': 4, 'servers': 1}}, 'device': {'step_time': '0.5 ms'}}
+    study = simulate(variants={'few': {'cluster': few}, 'many': {}})
+    assert sentence(study).endswith('because of computing.')
+
+
+def test_a_larger_batch_spreads_the_overhead(simulate):
+    study = simulate(
+        latency='10 ms',
+        cluster={'device': {'speed': '100 Mflop/s'}},
+        compare={'by': 'throughput'},
+        vary={'learning.batch_size': [8, 128]},
+    )
+    assert 'both have an overhead of about 40' in sentence(study)  # four hops
+
+
+def test_equal_computing_that_is_not_overlapped_is_named_as_such(simulate):
+    study = simulate(
+        '10 Gb/s',
+        cluster={'topology': {'star': {'workers': 4}}, 'device': {'step_time': '100 ms'}},
+        learning={'simulate_as': 'resnet50', 'batch_size': 8},
+        training='ddp',
+        vary={'training.ddp.bucket_cap_mb': [5, 500]},
+    )
+    assert sentence(study).endswith('less overlap between computing and communication.')
+
+
+def test_idle_pipeline_stages_are_not_called_computing(simulate):
+    study = simulate(
+        cluster={'topology': {'star': {'workers': 2}}, 'device': {'speed': '1 Gflop/s'}},
+        learning=LEARNING | {'model': {'mlp': {'hidden': [64, 64]}}},
+        training={'pipeline': {'stages': 2}},
+        vary={'training.pipeline.micro_batches': [1, 8]},
+    )
+    assert 'the pipeline bubble (50 % of the time instead of' in sentence(study)
+
+
+@pytest.mark.parametrize(
+    ('stop', 'ending'),
+    [
+        ({'rounds': 3}, 'training stopped after 3 rounds.'),
+        ({'time': '35 ms'}, 'time ran out after 3 rounds; a round takes 10 ms, 90 % of it because'),
+    ],
+)
+def test_if_all_miss_the_target_the_closest_and_its_limit_are_given(simulate, stop, ending):
+    study = simulate(
+        cluster=slow_worker(10),
+        stop=stop | {'accuracy': 0.99},
+        compare={'by': 'time_to_target'},
+        variants={'small': {'learning': {'optimizer': {'sgd': {'lr': 0.001}}}}, 'large': {}},
+    )
+    best = totals(study.runs)['test_accuracy'].max()
+    assert f'with large: the test accuracy was {best:.3g} when {ending}' in sentence(study)
+
+
+def test_the_headline_the_sentence_and_the_figure_share_their_condition(simulate):
+    study = simulate(
+        compare={'by': 'time_per_round', 'baseline': 'ring'},
+        variants=RING_AND_SERVER,
+        vary={'cluster.link.latency': ['10 us', '100 us', '1 ms']},
+    )
+    figure = cause_figure(study)
+    assert all(
+        'At a latency of 1 ms' in text
+        for text in (' '.join(headline(study)), sentence(study), figure.caption)
+    )
+    bars = [split.seconds for split in figure.panels[0].draw.keywords['splits']]
+    assert bars == pytest.approx([0.029, 0.005], rel=0.01)
 
 
 def test_the_terminal_and_the_reports_have_the_sentence(simulate, tmp_path, monkeypatch):
