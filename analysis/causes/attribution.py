@@ -62,6 +62,7 @@ CAUSES: Final = {
 GRADIENT: Final = 'gradient'
 """The operation whose duration tells slow workers from the others."""
 
+_STEPS: Final = (GRADIENT, 'work')  # a rank's work before a collective stands for a gradient
 _BY_SPAN: Final = {name: key for key, cause in CAUSES.items() for name in cause.spans}
 _ROUNDING: Final = 1.001  # ratio up to which steps count as equally long
 _TYPICAL: Final = 0.25  # quantile of the workers' step times, so that most workers may be slow
@@ -114,7 +115,7 @@ class Steps(NamedTuple):
 @once
 def gradient_steps(run: Run) -> Steps:
     """Compare the gradient computations of a run with those of a typical worker."""
-    where = (pc.field('operation') == GRADIENT) & (pc.field('activity') == 'compute')
+    where = pc.field('operation').isin(_STEPS) & (pc.field('activity') == 'compute')
     spans = run.table('spans', ['device', 'step', 'start_ns', 'end_ns'], where=where)
     if spans.empty:
         return Steps({}, {}, are_repeated=False)
@@ -169,7 +170,7 @@ class Attribution:
                 'latency': flowing - sent,
                 'bandwidth': end - flowing,
             }
-        if task.operation == GRADIENT:
+        if task.operation in _STEPS:
             typical = (end - start) / self._slowdowns.get((task.target, task.step), 1.0)
             balanced = typical / max(1.0, self._shard_sizes.get(task.target, 1.0))
             return {

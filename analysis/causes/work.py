@@ -50,11 +50,11 @@ def bubble_fraction(split: Split) -> float:
 
 
 def is_due_to_bubble(causes: Sequence[str], slower: Split, faster: Split) -> bool:
-    """Return whether idle pipeline stages account for most of a gap in computing."""
+    """Return whether idle pipeline stages account for nearly all of a gap in computing."""
     busy = [split.seconds * (1 - bubble_fraction(split)) for split in (slower, faster)]
     is_idler = bubble_fraction(slower) > bubble_fraction(faster) + 0.01
     gap = slower.seconds - faster.seconds
-    return [*causes] == ['compute'] and is_idler and busy[0] - busy[1] < gap / 2
+    return [*causes] == ['compute'] and is_idler and busy[0] - busy[1] < gap / 10
 
 
 def is_due_to_overlap(causes: Sequence[str], slower: Split, faster: Split) -> bool:

@@ -119,9 +119,11 @@ def _stated_pairs(study: Study) -> list[Pair]:
     design, criterion, answer = study.design, study.criterion, answer_of(study)
     pairs = [Pair(ahead, behind) for ahead, behind, _ in answer.comparisons]
     stated = pairs[: answer.stated]
-    if design.baseline is not None or design.reference is not None:
+    if design.baseline is not None:
         return stated
     by_size = sorted(pairs, key=lambda pair: -effect_size(criterion, *pair))
+    if design.reference is not None:
+        return [pair for pair in by_size if pair in stated]
     if not study.compared and len(design.variants) > 1:
         has_winner = leads(answer.comparisons[:1])
         stated = [pair for pair in by_size if has_winner and pair in stated]

@@ -79,6 +79,8 @@ def explain_gap(criterion: Criterion, pair: Pair, names: Sequence[Markup]) -> Ma
     clause = _gap_per_round(splits, names)
     if is_limited:
         return say('{}; {}, the time limit allows {}', clause, names[0], _rounds(ahead, behind))
+    if timing == 'total' and any(map(_differs_from_whole_run, splits)):
+        return say('until the target, {}', clause)
     return clause
 
 
@@ -97,6 +99,14 @@ def describe_handicap(criterion: Criterion, pair: Pair) -> str:
 def _split_pair(criterion: Criterion, pair: Pair) -> list[Split]:
     splits = [split for group in pair if (split := split_rounds(group, criterion.by))]
     return splits if len(splits) == 2 else []
+
+
+def _differs_from_whole_run(split: Split) -> bool:
+    """Return whether the table, which includes rounds after the target, has another duration."""
+    runs = split.group.runs
+    seconds = Criterion([split.group], 'time_per_round').mean(split.group)
+    has_more = fmean(run.summary.get('rounds') or 0 for run in runs) > split.rounds
+    return has_more and not isclose(split.seconds, seconds, rel_tol=SAME)
 
 
 def _rounds_matter(criterion: Criterion, ahead: Split, behind: Split) -> bool:

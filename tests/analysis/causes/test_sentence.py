@@ -191,6 +191,17 @@ def test_a_slow_worker_that_differs_by_seed_has_no_number(simulate):
     assert sentence(study) == 'A round takes 10 ms, 90 % of it because of slow workers.'
 
 
+def test_a_slow_rank_of_a_collective_is_named(simulate):
+    study = simulate(
+        cluster={'device': {'speed': '1 Gflop/s'}, **slow_worker(10)},
+        learning=None,
+        stop={'time': '1 s'},
+        training={'collective': {'algorithm': 'ring', 'bytes': '1 kB', 'work': '1 Mflop'}},
+        compare={'by': 'time_per_call'},
+    )
+    assert sentence(study).endswith('because of slow worker 0.')
+
+
 def test_a_saturated_link_hides_a_slow_worker(simulate):
     study = simulate('20 Mb/s', variants={'equal': {}, 'uneven': {'cluster': slow_worker(5)}})
     uneven = study.groups[1]
