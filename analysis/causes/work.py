@@ -6,7 +6,7 @@ The critical path counts both as computing, although no device is slower.
 from __future__ import annotations
 
 from collections.abc import Sequence
-from math import isclose
+from math import isclose, sqrt
 from statistics import fmean
 from typing import Final
 
@@ -31,7 +31,8 @@ def is_due_to_work(causes: Sequence[str], slower: Split, faster: Split) -> bool:
     required = slower.seconds / faster.seconds / _PROPORTIONAL
     if work <= max(1.0, required):
         return False
-    if any(run.is_asynchronous for run, _ in faster.traced):
+    has_more_updates = _per_round(slower, 'messages') > sqrt(work) * _per_round(faster, 'messages')
+    if has_more_updates and any(run.is_asynchronous for run, _ in faster.traced):
         # Such a round is a number of updates, so every cause grows with it.
         return workers(slower.group.first) == workers(faster.group.first)
     more, less = (split.seconds * split.fractions['compute'] for split in (slower, faster))
@@ -77,8 +78,12 @@ def _computing_per_worker(split: Split) -> float:
 
 def samples_per_round(split: Split) -> float:
     """Return the number of samples that a round applies, averaged over the seeds."""
+    return _per_round(split, 'samples')
+
+
+def _per_round(split: Split, key: str) -> float:
     summaries = [run.summary for run in split.group.runs]
-    return fmean((run.get('samples') or 0) / (run.get('rounds') or 1) for run in summaries)
+    return fmean((run.get(key) or 0) / (run.get('rounds') or 1) for run in summaries)
 
 
 def _seconds_per_sample(split: Split) -> float:
