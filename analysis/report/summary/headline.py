@@ -71,6 +71,8 @@ def _why_unranked(study: Study) -> Markup:
     if any(map(criterion.arrived, study.groups)):
         return Markup('')
     if len(study.design.variants) == 1:
+        if criterion.by.endswith('_to_target'):
+            return say('Training never {}.', criterion.arrives)
         return say('Training {}.', criterion.fails)
     return say('{}', criterion.all_failed)
 

@@ -241,7 +241,7 @@ def test_retained_accuracy_names_the_most_and_the_least_robust(make_study):
         ((1, 9, 3), 'from 1 s at 2 workers to 3 s at 8 workers.* 9 s at 4 workers'),
         ((1, 1, 1), '1 s at every number of workers'),
         ((1, 2, None), '2 s at 4 workers.* missed the target at 8 workers'),
-        ((None, None, None), '^Training missed the target.$'),
+        ((None, None, None), '^Training never reached a test accuracy of 0.9.$'),
     ],
 )
 def test_a_single_variant_is_described_along_its_sweep(make_study, line, expected):
