@@ -157,6 +157,8 @@ def display_names(key: str, values: Sequence[Any]) -> list[str]:
     --------
     >>> display_names('cluster.faults', [[], [{'churn': {'devices': 2}}]])
     ['no faults', 'churn']
+    >>> display_names('parallelism.recompute', ['none', 'full'])
+    ['no recompute', 'full']
     >>> display_names('learning.batch_size', [16, 'full'])
     ['batch size 16', 'batch size full']
     >>> display_names('sgd.nesterov', [False, True]), display_names('star.workers', [1, 8])
@@ -184,7 +186,7 @@ def _explicit_name(key: str, value: Any, *, has_numbers: bool) -> str:
     if short_key(key) in NAMES:
         return ''
     name = key.rpartition('.')[2].replace('_', ' ')
-    if value is None or value == []:
+    if value in (None, [], 'none'):
         return f'no {name}'
     if isinstance(value, bool):
         return f'{name} {"on" if value else "off"}'
@@ -213,7 +215,7 @@ def with_noun(key: str, value: Any, name: str) -> str:
     'the digits dataset (shuffled true)'
     """
     noun = _COMPONENT_NOUNS.get(key.rpartition('.')[2])
-    if not (noun and name and value):
+    if not (noun and name and value) or value == 'none':
         return name
     component, *options = name.partition(' (')
     return f'the {component} {noun}{"".join(options)}'
