@@ -475,9 +475,9 @@ class Channel:
         return decoded, size
 
     def _lost_public_copy(self, node: NodeState, place: Place, vector: Vector) -> bool:
-        """Return whether *vector* is the first model that an honest node sends after a crash."""
+        """Return whether *vector* is the first model that a node sends, unaltered, after a crash."""
         is_first = bool(node.life) and ('sent', place) not in node.outgoing
-        return is_first and not node.byzantine and self._sends_difference(node, vector)
+        return is_first and not node.attacks('values') and self._sends_difference(node, vector)
 
     def _send_whole(self, node: NodeState, place: Place, model: Vector) -> tuple[Vector, float]:
         """Send a model uncompressed, and make it the public copy.
