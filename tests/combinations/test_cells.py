@@ -32,6 +32,7 @@ FORMER_FAULTS = [
     'optimum/dpsgd/top_k+churn',  # a returning peer's public copy was the initial model
     'optimum/decoupled/local_steps+server_momentum',  # learners discarded half of their steps
     'optimum/bsp/top_k+leave+rush',  # the attacker kept sending a departed worker's gradient
+    'optimum/pairwise/schedule+flood',  # the attacker stayed in round 1, at the full learning rate
 ]
 
 

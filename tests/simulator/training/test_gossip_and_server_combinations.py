@@ -238,3 +238,24 @@ def test_a_restarted_worker_has_one_model_at_a_time(simulate, options):
     round_trip_ns = 2e9  # over two links in each direction
     assert lives.max() > 10
     assert steps.groupby('life').start_ns.diff(options.get('buckets', 1)).min() >= round_trip_ns
+
+
+@pytest.mark.parametrize('protocol', ['pairwise', 'push'])
+def test_an_asynchronous_peer_starts_its_attack_in_the_given_round(simulate, protocol):
+    attack = {'count': 1, 'attack': {'constant': {'value': 1000}}, 'from': '5 rounds'}
+    training = {'gossip': {'protocol': protocol}}
+    before = simulate(training, 4, 4, adversary={'workers': attack})
+    after = simulate(training, 10, 4, adversary={'workers': attack})
+    assert abs(model(before['folder'])).max() < 2
+    assert abs(model(after['folder'])).max() > 100
+
+
+def test_an_attacker_with_honest_values_restarts_like_an_honest_peer(simulate):
+    """Its first model after the crash is sent whole, as its neighbors' copies are out of date."""
+    training = {'gossip': {'protocol': 'choco', 'compression': TOP_K}}
+    crash = {'devices': 1, 'at': '5 s', 'until': '6 s'}
+    cluster = {'link': {'latency': '0.5 s'}, 'faults': [{'churn': crash}]}
+    adversary = {'workers': {'nodes': [1], 'attack': {'delay': {'by': '1 ms'}}}}
+    summary = simulate(training, 10, 4, cluster=cluster, adversary=adversary)
+    sent = table(summary['folder'], 'messages').query('source == 1 and kind == "model"')
+    assert sent.bytes.max() == 4 * len(model(summary['folder']))

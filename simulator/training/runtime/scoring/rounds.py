@@ -103,6 +103,8 @@ class Rounds:
             if updates // self._updates_per_round > self._board.rounds:
                 self._score(0)
             node.done = done
+        elif node.byzantine and node.keeps_model:  # it keeps pace with the nodes that count
+            node.done = max(self._board.rounds, self._updates[None] / self._updates_per_round)
         node.round = node.round + 1 if in_lockstep else int(node.done) + 1
         self.on_node_round(node)
 
