@@ -40,6 +40,13 @@ EXEMPTIONS = [
         biased('Weight decay acts after the sign, so it does not add an L2 term.', 'finishes'),
     ),
     (
+        Cells({'gradient_tracking'}, {'rush'}, {'weight_decay'}),
+        Exemption(
+            "The attacker's zero gradient dilutes the tracked mean, but not the weight decay.",
+            'finishes',
+        ),
+    ),
+    (
         Cells({'demo'}, {'random_k', 'top_k', 'ef21', 'churn', 'trimmed_mean'}),
         biased('The sign of a noisy, sparse or trimmed mean is biased.', 'shared'),
     ),
@@ -62,6 +69,10 @@ EXEMPTIONS = [
     (
         Cells(RACES, {'delay'}),
         Exemption('In a race, an attacker that delays its updates counts for less.', 'mixture'),
+    ),
+    (
+        Cells({'pairwise'}, {'rush'}, {'curvature'}),
+        Exemption('A rushing peer discards the steps that its neighbors pass to it.', 'mixture'),
     ),
     (
         Cells(RACES, {'slow_worker', 'batch_sizes', 'epochs', 'by_size'}),
@@ -105,6 +116,11 @@ WARNINGS = [
     (Cells(GRADIENTS, {'biased_top_k'}, {'weight_decay'}), 'biased_objective'),
     # PowerSGD has no contraction factor from which to derive a safe consensus step.
     (Cells({'pairwise'}, {'powersgd'}, {'curvature'}), 'lagging_copies'),
+    # A returning peer copies a neighbor's model, which compression keeps far from the others. The
+    # rule then meets the same outlier twice, or the attacker's training in an honest peer.
+    (Cells({'dpsgd', 'choco'}, {'churn'}, {'trimmed_mean', 'attacker'}), 'biased_objective'),
+    # A peer that does not hear from the attacker drops the honest peer with the largest step.
+    (Cells({'epidemic'}, {'attacker'}, {'curvature'}), 'biased_objective'),
     # With a timeout, a lost share is not sent again. Peers that wait for it skip many rounds.
     (Cells({'push_sum'}, {'message_loss'}, {'leave'}), 'short_timeout'),
     # The largest client needs a weight above 1, which these rules do not support.

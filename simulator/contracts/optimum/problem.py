@@ -76,6 +76,7 @@ class Problem:
         """Return the factor by which weight decay must shrink a prediction with these proportions.
 
         It depends on the weighted mean curvature, and so on the weights that *prediction* shows.
+        A shared target shows none, so the result is the nearest factor that any weights give.
 
         Examples
         --------
@@ -84,6 +85,10 @@ class Problem:
         >>> np.allclose(decayed / problem.optimum(SIZES), problem.shrinkage(decayed, 100))
         True
         """
+        if self.shared:
+            factors = self.curvatures / (self.curvatures + weight_decay)
+            observed = prediction.mean() / self.targets.mean()
+            return float(np.clip(observed, factors.min(), factors.max()))
         pulls = prediction * (WORKERS + 1) / prediction.sum() - 1
         return float(1 / (1 + weight_decay * (pulls / self.curvatures).sum()))
 

@@ -173,7 +173,7 @@ def _miss(setup: Setup, prediction: Weights, remains: str | None) -> float:
         return float(np.abs(prediction - promised).max())
     # No weight is negative, and their sum is right. The sum adds up the noise of all weights.
     shrinkage = promised.sum() / (len(promised) + (not setup.trimmed))
-    if setup.problem.curved and not setup.problem.shared:
+    if setup.problem.curved:
         weight_decay = setup.optimizer_options.get('weight_decay', 0.0)
         shrinkage = setup.problem.shrinkage(prediction, weight_decay)
     weights = prediction / shrinkage - 1
