@@ -475,7 +475,7 @@ class Channel:
         return decoded, size
 
     def _lost_public_copy(self, node: NodeState, place: Place, vector: Vector) -> bool:
-        """Return whether *vector* is the first model that a node sends, unaltered, after a crash."""
+        """Return whether *vector* is unattacked, and the first model sent after a crash."""
         is_first = bool(node.life) and ('sent', place) not in node.outgoing
         return is_first and not node.attacks('values') and self._sends_difference(node, vector)
 
