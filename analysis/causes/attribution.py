@@ -105,11 +105,14 @@ class Steps(NamedTuple):
         By device, the median of that ratio over all steps.
     are_repeated : bool
         Whether a device has several spans with the same step.
+    median_ns : float
+        The median duration of a computation with all its local steps, or 0 if there are none.
     """
 
     slowdowns: dict[tuple[int, int], float]
     workers: dict[int, float]
     are_repeated: bool
+    median_ns: float
 
 
 @once
@@ -118,7 +121,7 @@ def gradient_steps(run: Run) -> Steps:
     where = pc.field('operation').isin(_STEPS) & (pc.field('activity') == 'compute')
     spans = run.table('spans', ['device', 'step', 'start_ns', 'end_ns'], where=where)
     if spans.empty:
-        return Steps({}, {}, are_repeated=False)
+        return Steps({}, {}, are_repeated=False, median_ns=0.0)
     durations = spans['end_ns'] - spans['start_ns'] - _paused_time(run, spans)
     durations /= spans['device'].map(relative_shard_sizes(run)).fillna(1.0)
     steps = durations.groupby([spans['device'], spans['step']]).mean()
@@ -129,6 +132,7 @@ def gradient_steps(run: Run) -> Steps:
         dict(zip(slow.index.tolist(), slow.tolist(), strict=True)),
         dict(zip(workers.index.tolist(), (workers / typical).tolist(), strict=True)),
         are_repeated=len(steps) < len(spans),
+        median_ns=float(durations.median()),
     )
 
 

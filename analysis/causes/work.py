@@ -10,7 +10,7 @@ from math import isclose, sqrt
 from statistics import fmean
 from typing import Final
 
-from analysis.causes.attribution import with_included
+from analysis.causes.attribution import gradient_steps, with_included
 from analysis.causes.split import Split
 from analysis.metrics.activity import activity_seconds
 from analysis.metrics.scaling import workers
@@ -36,10 +36,14 @@ def is_due_to_work(causes: Sequence[str], slower: Split, faster: Split) -> bool:
         # Such a round is a number of updates, so every cause grows with it.
         return workers(slower.group.first) == workers(faster.group.first)
     more, less = (split.seconds * split.fractions['compute'] for split in (slower, faster))
+    # Samples that further workers process in parallel do not lengthen a round.
+    longer, shorter = (gradient_steps(split.group.first).median_ns for split in (slower, faster))
+    growth = max(required, 1 + _SAME_WORK)
     return (
         bool(causes)
         and with_included(['compute']).issuperset(causes)
-        and more >= max(required, 1 + _SAME_WORK) * less
+        and more >= growth * less
+        and longer >= growth * shorter
         and _seconds_per_sample(slower) <= _PROPORTIONAL * _seconds_per_sample(faster)
     )
 

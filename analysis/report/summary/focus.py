@@ -139,9 +139,18 @@ def _main_pair(study: Study) -> list[Pair]:
         variant = criterion.ranked(design.groups)[0].index
         return _best_and_worst(criterion, [g for g in design.groups if g.index == variant])
     pairs = [p for p in _stated_pairs(study) if not any(has_no_mean(criterion, g) for g in p)]
-    if pairs and isclose(*map(criterion.mean, pairs[0]), rel_tol=CLOSE):
+    if pairs and _is_close(criterion, pairs[0]):
         pairs = [p for p in pairs if not isclose(*map(criterion.mean, p), rel_tol=_FAR)] or pairs
     return pairs[:1]
+
+
+def _is_close(criterion: Criterion, pair: Pair) -> bool:
+    """Return whether a gap is small, or within the spread of the seeds and not significant."""
+    if isclose(*map(criterion.mean, pair), rel_tol=CLOSE):
+        return True
+    first, second = ([*map(criterion.figure, group.runs)] for group in pair)
+    overlaps = min(first) <= max(second) and min(second) <= max(first)
+    return overlaps and not criterion.test(pair.behind, pair.ahead).significant
 
 
 def _best_and_worst(criterion: Criterion, groups: Sequence[Group]) -> list[Pair]:

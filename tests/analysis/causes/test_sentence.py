@@ -8,6 +8,7 @@ import pytest
 import bosphorus
 from analysis.causes.attribution import CAUSES
 from analysis.causes.split import split_rounds
+from analysis.causes.work import is_due_to_work
 from analysis.figures.style import ACTIVITY_COLOURS
 from analysis.load import load
 from analysis.metrics import critical_shares
@@ -410,6 +411,33 @@ def test_more_work_per_round_is_not_blamed_on_computing(simulate, training, key,
     cluster = {'device': {'speed': '10 Mflop/s'}}
     study = simulate(latency=latency, cluster=cluster, training=training, vary={key: [2, 8]})
     assert sentence(study).endswith('because of more work per round (4 times as many samples).')
+
+
+def test_random_delays_are_not_called_more_work_and_a_noisy_gap_is_passed_over(simulate):
+    """SSP applies ten gradients per round and the backup variant seven, but in parallel."""
+    variants = {
+        'backup': server(sync={'backup': {'wait_for': 7}}),
+        'SSP': server(sync={'ssp': {'staleness': 2, 'cache': False}}),
+        'BSP': {},
+    }
+    study = simulate(
+        '5 Gb/s',
+        '100 us',
+        cluster={
+            'topology': {'star': {'workers': 10, 'servers': 1}},
+            'device': {'speed': '500 Mflop/s'},
+            'stragglers': {'lognormal': {'sigma': 0.8}},
+        },
+        learning={'data': 'digits', 'model': 'mlp', 'optimizer': {'sgd': {'lr': 0.15}}},
+        stop={'rounds': 120, 'accuracy': 0.9},
+        compare={'by': 'time_to_target'},
+        variants=variants,
+        vary={'seed': [1, 2, 3]},
+    )
+    backup, ssp, _ = (split_rounds(group, 'time_to_target') for group in study.groups)
+    assert not is_due_to_work(['compute'], ssp, backup)
+    assert 'with BSP, versus' in sentence(study)
+    assert 'because of slow workers' in sentence(study)
 
 
 def test_more_but_slower_devices_are_not_excused_by_their_work(simulate):
