@@ -61,7 +61,8 @@ def _name_bottleneck(split: RunSplit) -> str:
     if tcp_bps := 8 * builtin_results(split.run.summary).get('tcp_node_limit', 0):
         stacks = links[np.isclose(links['bandwidth_bps'], tcp_bps)]
         if _account_for_most(stacks['link'].tolist(), split.link_times):
-            return f"a machine's TCP stack (modeled as {tcp_bps / 1e9:g} Gb/s)"
+            # Without the limit, the cards may be nearly as slow, so TCP alone is not blamed.
+            return f'the network (TCP is modeled as at most {tcp_bps / 1e9:g} Gb/s per machine)'
     loads = links['bytes'] / links['bandwidth_bps']
     busiest = links[(loads >= _STANDS_OUT * loads.median()) & (_STANDS_OUT * loads >= loads.max())]
     if not _account_for_most(busiest['link'].tolist(), split.link_times):

@@ -144,8 +144,9 @@ def test_the_tcp_stack_is_named_if_a_faster_card_would_not_help(simulate, gbps, 
         learning={'simulate_as': 'resnet50', 'batch_size': 8},
         training='ddp',
     )
+    limit = 'the network (TCP is modeled as at most 18 Gb/s per machine).'
     assert 'bandwidth' in sentence(study)
-    assert sentence(study).endswith("a machine's TCP stack (modeled as 18 Gb/s).") == is_limit
+    assert sentence(study).endswith(limit) == is_limit
 
 
 @pytest.mark.parametrize(('factor', 'cause'), [(1.8, ' and slow worker 0'), (1.2, '')])
