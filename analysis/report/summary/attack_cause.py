@@ -76,22 +76,36 @@ def _selections(ranked: Sequence[Group], names: Names) -> Markup:
     rules = {name for group in ranked for name in aggregation(group.first) or ()}
     are_rules = len(rules) > 1 and len({group.index for group in ranked}) > 1
     parts: list[Markup] = []
-    for group in selecting[:1] + selecting[1:][-1:]:
-        if not (fractions := [value for run in group.runs for value in _selected_fractions(run)]):
+    shown = selecting[:1] + selecting[1:][-1:]
+    by_group = {g: [value for run in g.runs for value in _selected_fractions(run)] for g in shown}
+    # A rule that selects many updates includes some attacker in most rounds, even if it works.
+    selects_many = any(0 < value < 1 for values in by_group.values() for value in values)
+    for group, fractions in by_group.items():
+        if not fractions:
             continue
-        rounds = fmean(fraction > 0 for fraction in fractions)
-        often = f'in {_how_often(rounds, "round")}'
-        if share(rounds) != share(fmean(fractions)):
-            often += f' ({share(fmean(fractions))} of the selected updates)'
-        if parts:
-            outcome = f'did so {often}' if rounds else 'never did'
+        fraction = fmean(fractions)
+        if selects_many:
+            updates = '' if parts else ' of its selected updates from attackers'
+            outcome = f'took {share(fraction) if fraction else "none"}{updates}'
+        elif fraction:
+            verb = 'did so' if parts else 'chose an attacker'
+            outcome = f'{verb} in {_how_often(fraction, "round")}'
         else:
-            outcome = f'chose an attacker {often}' if rounds else 'never chose an attacker'
+            outcome = 'never did' if parts else 'never chose an attacker'
         if are_rules:
             parts.append(say('{} {}', bold(group), outcome))
         else:
             parts.append(say('{}{}{}', '' if parts else 'the rule ', outcome, names[group]))
-    return Markup(', and ').join(parts)
+    return Markup(', and ').join(parts) + (_attackers_among_inputs(shown) if selects_many else '')
+
+
+def _attackers_among_inputs(groups: Sequence[Group]) -> str:
+    """Return a clause on what the rules chose from, if that is the same in all their runs."""
+    counts = [counted_inputs(run) for group in groups for run in group.runs]
+    (attackers, total), *others = {(c.get('max_byzantine'), c.get('inputs_at_max')) for c in counts}
+    if others or not attackers:
+        return ''
+    return f'; attackers sent up to {attackers} of the {total} updates per aggregation'
 
 
 def _selected_fractions(run: Run) -> list[float]:

@@ -356,6 +356,19 @@ def test_under_attack_the_choices_of_a_rule_are_reported(simulate, attack, expec
     assert sentence(study).startswith(expected)
 
 
+def test_a_selection_of_several_updates_is_compared_with_the_inputs(simulate):
+    """Both attackers are next to the honest mean, and so among the five selected updates."""
+    study = simulate(
+        compare={'by': 'final_accuracy'},
+        adversary={'workers': {'count': 2, 'attack': {'alie': {'z': 0.1}}}},
+        **server(aggregation={'multi_krum': {'keep': 5}}),
+    )
+    assert sentence(study) == (
+        'The rule took 40 % of its selected updates from attackers; '
+        'attackers sent up to 2 of the 8 updates per aggregation.'
+    )
+
+
 def test_a_rule_that_selects_nothing_is_described_by_its_angle(simulate):
     adversary = {'workers': {'count': 2, 'attack': 'gaussian'}}
     study = simulate(compare={'by': 'final_accuracy'}, adversary=adversary)
