@@ -13,7 +13,7 @@ from typing import Final
 
 from markupsafe import Markup
 
-from analysis.causes.attribution import CAUSES
+from analysis.causes.attribution import CAUSES, with_included
 from analysis.causes.places import describe_cause
 from analysis.causes.selection import costly_part, main_causes, saving
 from analysis.causes.split import Split, format_count, reaches_target, split_rounds
@@ -158,13 +158,24 @@ def _remark_on_rounds(ahead: Split, behind: Split) -> str:
     durations = f'{_duration(ahead)} instead of {_duration(behind)}'
     if work_ratio(ahead, behind) > 1:
         time = 'about the same time' if is_same_time else durations
-        return f', where a round processes {_more_samples(ahead, behind)} in {time}'
+        overhead = _spread_overhead(ahead, behind)
+        return f', where a round processes {_more_samples(ahead, behind)} in {time}{overhead}'
     if is_same_time:
         return ', and the rounds are about equally long'
     durations = f'{_duration(behind)} versus {_duration(ahead)}'
     if behind.seconds < ahead.seconds:
         return f'; shorter rounds ({durations}) do not make up for that'
     return f'; the rounds are also longer ({durations}), {_reason(behind, ahead)}'
+
+
+def _spread_overhead(large: Split, small: Split) -> str:
+    """Return a clause on the bottleneck that larger rounds spread over more samples, or ''."""
+    if large.seconds / small.seconds > (1 - CLOSE) * work_ratio(large, small):
+        return ''
+    causes = main_causes(small)
+    if len(causes) != 1 or causes[0] in with_included(['compute']):
+        return ''
+    return f'; the bottleneck of the smaller rounds is {_describe(causes, small)}'
 
 
 def _gap_per_round(splits: Sequence[Split], names: Sequence[Markup]) -> Markup:

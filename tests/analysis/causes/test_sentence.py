@@ -460,6 +460,17 @@ def test_more_but_slower_devices_are_not_excused_by_their_work(simulate):
     assert sentence(study).endswith('because of computing.')
 
 
+@pytest.mark.parametrize(('latency', 'is_named'), [('10 ms', True), ('1 us', False)])
+def test_fewer_larger_rounds_name_the_overhead_that_they_save(simulate, latency, is_named):
+    study = simulate(
+        latency=latency,
+        stop={'rounds': 40, 'accuracy': 0.7},
+        compare={'by': 'time_to_target'},
+        vary={'training.parameter_server.local_steps': [1, 4]},
+    )
+    assert sentence(study).endswith('of the smaller rounds is latency.') == is_named
+
+
 def test_a_larger_batch_spreads_the_overhead(simulate):
     study = simulate(
         latency='10 ms',
