@@ -10,7 +10,7 @@ from typing import Final
 from markupsafe import Markup
 
 from analysis.design import Design
-from analysis.groups import Group
+from analysis.groups import Group, differences
 from analysis.measures import Criterion
 from analysis.report.phrases import bold, format_test, say, series, shortlist
 from analysis.report.study import Study
@@ -58,7 +58,21 @@ def ranking(study: Study, groups: Sequence[Group]) -> Answer:
         result = _no_winner(criterion, verdict, rival, budget)
     comparisons = sorted(_comparisons(verdict), key=lambda pair: pair.behind is not rival)
     other = _last_place(criterion, verdict, rival) or _other_ties(criterion, verdict, rival)
+    if _are_attacks(groups):
+        result, other = (_about_training(sentence, groups) for sentence in (result, other))
     return Answer(result + '.', other, comparisons)
+
+
+def _are_attacks(groups: Sequence[Group]) -> bool:
+    """Return whether *groups* differ only in their adversary, and in the `f` that follows it."""
+    keys = differences([group.scenario for group in groups])
+    return {key.partition('.')[0] for key in keys if not key.endswith('.f')} == {'adversary'}
+
+
+def _about_training(sentence: Markup, attacks: Sequence[Group]) -> Markup:
+    """Make training the subject of a sentence, so that the weakest attack does not seem to win."""
+    is_subject = sentence.startswith(tuple(map(bold, attacks)))
+    return say('training with {}', sentence) if is_subject else sentence
 
 
 def _other_ties(criterion: Criterion, verdict: Verdict, rival: Group) -> Markup:
@@ -192,6 +206,8 @@ def winners(study: Study) -> Answer:
     if won:
         claim = f'had the {criterion.superlative}' if is_untested else criterion.wins
         result = _list_winners(study, won, claim + budget)
+        if _are_attacks(variants := design.under(min(by_place))):
+            result = _about_training(result, study.named(variants))
         if not design.grid or len(won) == 1:  # regions leave no room for it
             result += _largest_lead(criterion, leads)
         if len(leads) < len(by_place) and len(won) <= MAX_WINNERS:
@@ -319,12 +335,13 @@ def trend(study: Study) -> Answer:
         return Answer(result, _optimum_certainty(study, verdict, places), _comparisons(verdict))
     test = criterion.test(last, first)
     qualifier = _change_certainty(test) if is_ranked else ''
-    ends = [value(first), value(last)]
     if is_ranked and not undecided and (test.significant or test.too_few_seeds):
-        end = criterion.ranked([first, last])[0]
-        metric += f' was {criterion.measure.best} {design.where(places[end])}: it'
-        ends = [value(g, partial(where_again, design)) for g in (first, last)]
-    result = say('{} went from {} to {}{}.', metric, *ends, qualifier)
+        end, rival_end = criterion.ranked([first, last])
+        optimum = criterion.measure.best, design.where(places[end]), criterion.format_mean(end)
+        rival = value(rival_end, partial(where_again, design))
+        result = say('{} was {} {}: {}, versus {}{}.', metric, *optimum, rival, qualifier)
+    else:
+        result = say('{} went from {} to {}{}.', metric, value(first), value(last), qualifier)
     other = Markup('')
     if is_ranked and worst not in (first, last):
         other = say('In between, it was {}.', value(worst))

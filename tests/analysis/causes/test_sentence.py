@@ -405,8 +405,9 @@ def test_an_attack_is_not_said_to_choose(simulate):
     variants = {
         name: {'adversary': {'workers': {'count': 2, 'attack': attack}}}
         for name, attack in attacks.items()
-    }
+    } | {'no attack': {}}
     study = simulate(compare={'by': 'final_loss'}, variants=variants, **server(aggregation='krum'))
+    assert headline(study)[0].startswith('Training with')
     assert sentence(study).startswith('The rule')
     assert 'in every round with ALIE' in sentence(study)
 

@@ -93,7 +93,7 @@ def test_a_final_value_names_its_budget_and_the_verdict_at_equal_time(simulate):
 @pytest.mark.parametrize(('speed', 'is_reversed'), [('1 Mflop/s', True), ('1 Pflop/s', False)])
 def test_a_monotone_trend_gives_the_verdict_at_equal_time(simulate, speed, is_reversed):
     study = simulate('trend_at_unequal_time', f'cluster.device.speed={speed}')
-    assert 'went from' in text_of(study)
+    assert 'was highest at' in text_of(study)
     assert ('of 4 was ahead' in text_of(study)) == is_reversed
 
 

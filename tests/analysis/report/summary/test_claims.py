@@ -164,7 +164,7 @@ def test_speedup_and_efficiency_follow_from_the_throughput(tmp_path):
     [table] = scaling(study)
     values = [cell.value.mean for row in table.rows for cell in row.cells]
     assert values == pytest.approx([2, few, 1, 1, 8, many, many / few, many / few / 4])
-    assert 'samples/s at 8 workers. From 2 to 8 workers, the speedup was ' in text_of(study)
+    assert 'samples/s at 2 workers. From 2 to 8 workers, the speedup was ' in text_of(study)
     assert f'({100 * many / few / 4:.0f} % scaling efficiency)' in text_of(study)
     assert not proxy_notice(study)
 

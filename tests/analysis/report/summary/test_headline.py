@@ -238,7 +238,7 @@ def test_retained_accuracy_names_the_most_and_the_least_robust(make_study):
     ('line', 'expected'),
     [
         ((2, 1, 3), 'lowest at 4 workers: 1 s'),
-        ((1, 9, 3), 'from 1 s at 2 workers to 3 s at 8 workers.* 9 s at 4 workers'),
+        ((1, 9, 3), 'at 2 workers: 1 s, versus 3 s at 8 workers.* 9 s at 4 workers'),
         ((1, 1, 1), '1 s at every number of workers'),
         ((1, 2, None), '2 s at 4 workers.* missed the target at 8 workers'),
         ((None, None, None), '^Training never reached a test accuracy of 0.9.$'),
@@ -276,8 +276,8 @@ def test_a_metric_that_was_not_recorded_is_not_ranked(make_study, tmp_path):
     ('key', 'phrase'),
     [
         ('cluster.link.loss', 'at a message loss of 2'),
-        ('learning.data.passes', 'at 1 pass '),
-        ('learning.data.copies', 'at 1 copy '),
+        ('learning.data.passes', 'at 1 pass:'),
+        ('learning.data.copies', 'at 1 copy:'),
         ('cluster.stragglers.slow_nodes.count', 'at 2 slow nodes'),
         ('cluster.faults.crash.at', 'with crash.at = 2'),
         ('training.my_algorithm.max_clients', 'with my_algorithm.max_clients = 2'),
