@@ -36,6 +36,10 @@ def biased(reason, remains):
 # The first match applies, so the weakest requirements come first.
 EXEMPTIONS = [
     (
+        Cells({'demo'}, {'weight_decay'}, {'rush'}),  # IID data, on which DeMo does not warn
+        Exemption('Weight decay is decoupled, as in AdamW, so it adds no L2 term.', 'finishes'),
+    ),
+    (
         Cells({'demo'}, {'weight_decay'}),
         biased('Weight decay acts after the sign, so it does not add an L2 term.', 'finishes'),
     ),

@@ -9,6 +9,7 @@ from simulator.contracts.optimum.lab import open_lab
 from simulator.contracts.optimum.verdict import check_optimum
 from tests.combinations.cells import UNCHANGED_PER_SUBJECT, find_cell, list_cells, spread_features
 from tests.combinations.subjects import SUBJECTS
+from tests.combinations.timing import TIMING_ATTACKS
 
 SAMPLE = [
     'optimum/all_reduce/powersgd',
@@ -32,6 +33,7 @@ FORMER_FAULTS = [
     'optimum/dpsgd/top_k+churn',  # a returning peer's public copy was the initial model
     'optimum/decoupled/local_steps+server_momentum',  # learners discarded half of their steps
     'optimum/bsp/top_k+leave+rush',  # the attacker kept sending a departed worker's gradient
+    'optimum/moshpit/powersgd+adam+leave+rush',  # and a model that was broadcast once
     'optimum/pairwise/schedule+flood',  # the attacker stayed in round 1, at the full learning rate
 ]
 
@@ -119,3 +121,9 @@ def test_push_sum_stays_finite_while_a_peer_receives_nothing(lab):
 def test_weight_decay_after_a_biased_compressor_warns(lab, names, warns):
     setup = set_up(SUBJECTS['bsp'], [FEATURES[name] for name in names], rounds=2)
     assert ('weight decay acts' in lab.run(setup).warnings.get('biased_objective', '')) == warns
+
+
+def test_a_rushing_learner_does_not_send_back_the_error_of_its_download(lab):
+    features = [FEATURES['down_top_k'], TIMING_ATTACKS['rush']]
+    outcome = lab.run(set_up(SUBJECTS['decoupled'], features, QUICK))
+    assert abs(outcome.model['parameters']).max() < 2  # those of the optimum are near 1

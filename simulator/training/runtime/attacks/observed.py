@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections import defaultdict
+from collections import defaultdict, deque
 from collections.abc import Iterable, Mapping, Sequence
 from typing import Any, NamedTuple, TypeAlias
 
@@ -37,6 +37,7 @@ class Observed:
         self._neighbors = neighbors
         self._seen: defaultdict[Key, dict[int, dict[int, Vector]]] = defaultdict(dict)
         self._receivers: dict[tuple[int, str], tuple[int, frozenset[int]]] = {}
+        self._recent_rounds = defaultdict[int, deque[int]](lambda: deque(maxlen=REMEMBERED_ROUNDS))
 
     @property
     def keys(self) -> Iterable[Key]:
@@ -49,6 +50,15 @@ class Observed:
         by_round[round_] = vector
         if len(by_round) > REMEMBERED_ROUNDS:
             del by_round[next(iter(by_round))]
+        if round_ not in self._recent_rounds[sender]:
+            self._recent_rounds[sender].append(round_)
+
+    def is_recent(self, source: Source) -> bool:
+        """Return whether *source* is one of the last rounds in which its sender sent anything.
+
+        Older vectors remain from messages that were not repeated, such as a single broadcast.
+        """
+        return source.round in self._recent_rounds[source.sender]
 
     def add_receivers(self, node: NodeState, kind: str, targets: Sequence[int]) -> None:
         """Record the receivers of a message."""

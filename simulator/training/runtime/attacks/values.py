@@ -179,7 +179,7 @@ class ValueAttacks:
     def stand_in(self, node: NodeState, method: str, model: Vector) -> Vector:
         """Return a substitute result for a computation that a rushing attacker skips.
 
-        The result is the mean of the honest vectors, or a zero update if none is visible.
+        The result is the mean of the honest workers' vectors, or a zero update if none is visible.
         """
         round_ = node.round
         sees_all = node.byzantine is not None and node.byzantine.knowledge == 'all'
@@ -188,7 +188,8 @@ class ValueAttacks:
             similar = [
                 vector
                 for key in (self.observed.keys if sees_all else ())
-                for vector in self._honest_in_round(Slot(key, round_, None)).values()
+                for source, vector in self._honest_in_round(Slot(key, round_, None)).items()
+                if self._nodes[source.sender].host == 'worker' and self.observed.is_recent(source)
                 if vector.kind == result.kind and len(vector) == len(result)
                 if isclose(vector.weight, result.weight, abs_tol=1e-6)  # not a share of a model
             ]
