@@ -14,7 +14,7 @@ from simulator.training.options import Settings
 from simulator.training.runtime import Node
 from simulator.training.runtime.node import experiment_of
 
-MAX_NEEDLESS_REJECTIONS = 0.25  # fraction of the aggregations
+MAX_NEEDLESS_REJECTIONS = 0.15  # fraction of the aggregations, and so of a worker's weight
 MIN_ACCEPTANCE = 1 / 3  # fraction of a peer's models that a rule accepts, relative to all peers
 MIN_EXPECTED_MODELS = 20  # accepted ones per peer, below which rejections may be chance
 
