@@ -123,8 +123,15 @@ WARNINGS = [
     # A returning peer copies a neighbor's model, which compression keeps far from the others. The
     # rule then meets the same outlier twice, or the attacker's training in an honest peer.
     (Cells({'dpsgd', 'choco'}, {'churn'}, {'trimmed_mean', 'attacker'}), 'biased_objective'),
-    # A peer that does not hear from the attacker drops the honest peer with the largest step.
-    (Cells({'epidemic'}, {'attacker'}, {'curvature'}), 'biased_objective'),
+    # In a sample without the attacker, the rule drops the honest worker with the largest step.
+    (
+        Cells(
+            {'epidemic', 'fedavg', 'fedprox', 'ditto', 'fednova'},
+            {'attacker', 'attacker_training'},
+            {'curvature'},
+        ),
+        'biased_objective',
+    ),
     # With a timeout, a lost share is not sent again. Peers that wait for it skip many rounds.
     (Cells({'push_sum'}, {'message_loss'}, {'leave'}), 'short_timeout'),
     # The largest client needs a weight above 1, which these rules do not support.

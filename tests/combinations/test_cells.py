@@ -25,6 +25,7 @@ SAMPLE = [
     'optimum/guanyu/local_steps+flood',
     'optimum/scaffold/qsgd+crash',
     'optimum/bsp/curvature+adam+server_momentum',
+    'optimum/fedavg/curvature+weight_decay+deadline+trimmed_mean',
     # A delayed message is still held when its round restarts.
     'optimum/partial/random_k+nesterov+slow_worker+churn+trimmed_mean+delay+accumulation',
 ]
@@ -75,6 +76,7 @@ def test_pair_that_was_wrong_is_right(lab, name):
         ('optimum/push/churn', 'crashes destroyed training'),
         ('optimum/epidemic/top_k+churn', 'crashes destroyed training'),
         ('optimum/hierarchy/attacker', 'no attacker took part'),
+        ('optimum/fedavg/curvature+leave+sampling+attacker', 'no attacker took part'),
         ('optimum/demo/top_k', 'takes the sign'),
         ('optimum/gauntlet/curvature', 'clips the larger ones'),
         ('optimum/sparse_loco/trimmed_mean', 'what the residual counts as sent'),

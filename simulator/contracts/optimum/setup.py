@@ -260,13 +260,7 @@ class Setup:
         weights[list(self.absent)] = 0
         for block, total in zip(np.array_split(weights, self.strata), totals, strict=True):
             block[:] = block * total / (block.sum() or 1)
-        steps = np.ones(WORKERS)
-        if 'local_epochs' in self.options:
-            steps = effective_steps(
-                SIZES // self.batches,
-                self.optimizer_options.get('momentum', 0.0),
-                nesterov=self.optimizer_options.get('nesterov', False),
-            )
+        steps = self._relative_steps()
         corrects = self.subject.properties.corrects
         normalizes = 'unequal_steps' in corrects
         # Control variates make every cohort's update an estimate of the full gradient.
@@ -284,7 +278,26 @@ class Setup:
             # In each coordinate, the one worker with a larger target is trimmed.
             curvature = self.problem.curvatures.mean()
             return np.full(WORKERS, curvature / (curvature + weight_decay))
+        if self.trimmed and self.problem.curved and weight_decay:
+            return np.asarray(self.problem.targets[0] * self._trimmed_shrinkage(weight_decay))
         return self.problem.optimum(self.promised_weights(), weight_decay)
+
+    def _relative_steps(self) -> Weights:
+        """Return the number of plain SGD steps per worker and round, up to a common factor."""
+        if 'local_epochs' not in self.options:
+            return np.ones(WORKERS)
+        momentum = self.optimizer_options.get('momentum', 0.0)
+        nesterov = self.optimizer_options.get('nesterov', False)
+        return np.asarray(effective_steps(SIZES // self.batches, momentum, nesterov=nesterov))
+
+    def _trimmed_shrinkage(self, weight_decay: float) -> float:
+        """Return the fraction of a shared target at which the trimmed mean of the updates is 0."""
+        fractions = np.linspace(0, 1, 1001)[:, None]
+        updates = self.problem.curvatures * (1 - fractions) - weight_decay * fractions
+        if 'unequal_steps' not in self.subject.properties.corrects:
+            updates = updates * self._relative_steps()
+        kept = np.sort(np.delete(updates, list(self.absent), axis=1))[:, 1:-1]
+        return float(fractions[np.abs(kept.sum(axis=1)).argmin(), 0])
 
     def _mean_over_cohorts(self, weights: Weights, steps: Weights) -> Weights:
         """Return the expected weights if each round divides by the samples of its cohort.

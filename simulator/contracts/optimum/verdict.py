@@ -63,7 +63,7 @@ def check_optimum(
     may only be slow, so larger learning rates are tried first. A miss is excused by a warning whose
     kind is in *warns* or is expected by a feature.
     """
-    subject = lab.calibrated(subject)
+    subject = original = lab.calibrated(subject)
     fewest = max([subject.rounds, *(feature.rounds for feature in features)])
     expected_kinds = {*warns, *(kind for feature in features for kind in feature.warns)}
     remains = exemption.remains if exemption else None
@@ -78,6 +78,10 @@ def check_optimum(
         if is_short and (rounds > QUICK or subject.is_measured) and not kinds:
             attempt, is_settled = _run_until_settled(lab, attempt, features, remains)
             subject = attempt.setup.subject
+        if rounds == ROUNDS[-1] and attempt.miss > TOLERANCE and subject is not original:
+            # An oscillation may have been taken for slow convergence, and amplified.
+            slower = _attempt(lab, original, features, rounds, remains)
+            attempt = slower if slower.miss <= TOLERANCE else attempt
         setup, outcome, prediction = attempt.setup, attempt.outcome, attempt.prediction
         misses.append(attempt.miss)
         if attempt.miss <= TOLERANCE and not exemption:
