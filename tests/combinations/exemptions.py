@@ -9,6 +9,7 @@ RACES = {name for name, subject in SUBJECTS.items() if subject.races}
 GRADIENTS = {name for name, subject in SUBJECTS.items() if subject.applies_gradients}
 WALKS = {'push', 'pull', 'push_pull'}
 LEFT_BEHIND = {'slow_worker', 'message_loss', 'crash', 'churn'}  # one peer is often the last
+FEDERATED = {name for name, subject in SUBJECTS.items() if subject.properties.federated}
 GOSSIP = {name for name, subject in SUBJECTS.items() if subject.algorithm == 'gossip'}
 
 
@@ -132,6 +133,10 @@ WARNINGS = [
         ),
         'biased_objective',
     ),
+    # The attacker rarely enters a buffer twice, but once is enough to ruin the model.
+    (Cells({'fedbuff'}, {'attacker', 'attacker_training'}), 'assumption_violated'),
+    # A client's first Adam step is a sign, so its updates lack the smoothness that EF21 requires.
+    (Cells(FEDERATED, {'ef21'}, {'adam'}), 'biased_objective'),
     # With a timeout, a lost share is not sent again. Peers that wait for it skip many rounds.
     (Cells({'push_sum'}, {'message_loss'}, {'leave'}), 'short_timeout'),
     # The largest client needs a weight above 1, which these rules do not support.

@@ -76,7 +76,6 @@ def test_pair_that_was_wrong_is_right(lab, name):
         ('optimum/push/churn', 'crashes destroyed training'),
         ('optimum/epidemic/top_k+churn', 'crashes destroyed training'),
         ('optimum/hierarchy/attacker', 'no attacker took part'),
-        ('optimum/fedavg/curvature+leave+sampling+attacker', 'no attacker took part'),
         ('optimum/demo/top_k', 'takes the sign'),
         ('optimum/gauntlet/curvature', 'clips the larger ones'),
         ('optimum/sparse_loco/trimmed_mean', 'what the residual counts as sent'),
@@ -129,3 +128,35 @@ def test_a_rushing_learner_does_not_send_back_the_error_of_its_download(lab):
     features = [FEATURES['down_top_k'], TIMING_ATTACKS['rush']]
     outcome = lab.run(set_up(SUBJECTS['decoupled'], features, QUICK))
     assert abs(outcome.model['parameters']).max() < 2  # those of the optimum are near 1
+
+
+@pytest.mark.parametrize(('value', 'warns'), [(30000, True), (0.01, False)])
+def test_a_rarely_exceeded_rule_warns_only_if_the_loss_explodes(lab, value, warns):
+    setup = set_up(SUBJECTS['fedbuff'], [FEATURES['attacker']], NOISY)
+    setup.options['aggregation'] = 'median'
+    setup.slowdowns[0] = 0.1  # the attacker fills most of each buffer
+    attack = {'attack': {'constant': {'value': value}}, 'from': '5 rounds', 'until': '7 rounds'}
+    setup.sections['adversary']['workers'] |= attack
+    warnings = lab.run(setup).warnings
+    assert 'tolerance_exceeded' not in warnings
+    assert ('more corrupted inputs' in warnings.get('assumption_violated', '')) == warns
+
+
+def test_a_rule_that_drops_an_honest_client_from_a_fifth_of_the_cohorts_warns(lab):
+    features = [FEATURES[name] for name in ('curvature', 'leave', 'sampling', 'attacker')]
+    warnings = lab.run(set_up(SUBJECTS['fedavg'], features, 4 * NOISY)).warnings
+    assert 'no attacker took part' in warnings['biased_objective']
+
+
+@pytest.mark.parametrize(
+    ('subject', 'names', 'warns'),
+    [
+        ('fedavg', ['ef21', 'adam'], True),
+        ('fedavg', ['ef21'], False),
+        ('fedavg', ['top_k', 'adam'], False),
+        ('bsp', ['ef21', 'adam'], False),  # the gradients are compressed before Adam
+    ],
+)
+def test_ef21_on_the_adam_steps_of_clients_warns(lab, subject, names, warns):
+    setup = set_up(SUBJECTS[subject], [FEATURES[name] for name in names], rounds=2)
+    assert ('flipping' in lab.run(setup).warnings.get('biased_objective', '')) == warns

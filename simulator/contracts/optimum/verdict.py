@@ -87,7 +87,7 @@ def check_optimum(
         if attempt.miss <= TOLERANCE and not exemption:
             return Verdict('right', f'{rounds} rounds')
         if attempt.miss <= TOLERANCE and exemption:
-            return _exempt(lab, attempt, features, exemption)
+            return _exempt(lab, original, attempt, features, exemption)
         if rounds > QUICK and kinds:
             return Verdict('warned', outcome.warnings[min(kinds)])
         if rounds > NOISY and _is_persistent(misses):
@@ -153,14 +153,17 @@ def _run_until_settled(
 
 
 def _exempt(
-    lab: Lab, attempt: Attempt, features: Collection[Feature], exemption: Exemption
+    lab: Lab,
+    subject: Subject,
+    attempt: Attempt,
+    features: Collection[Feature],
+    exemption: Exemption,
 ) -> Verdict:
     """Judge a run that achieves what remains: if it misses the promised optimum, it must warn."""
     if not exemption.warns:
         return Verdict('exempt', exemption.reason)
-    subject = attempt.setup.subject
     if exemption.remains == 'shared':  # the user's problem is the one with different optima
-        attempt = _attempt(lab, subject, features, QUICK, None)
+        attempt = _attempt(lab, attempt.setup.subject, features, QUICK, None)
     if kinds := attempt.outcome.warnings.keys() & {*exemption.warns}:
         return Verdict('warned', attempt.outcome.warnings[min(kinds)])
     return check_optimum(lab, subject, features, warns=exemption.warns)

@@ -7,6 +7,7 @@ from collections.abc import Iterator
 from simulator.registry import TrainingProperties
 from simulator.training.diagnosis.bias import (
     adaptive_gossip_bias,
+    adaptive_increment_bias,
     algorithm_bias,
     compression_bias,
     feedback_bias,
@@ -18,7 +19,7 @@ from simulator.training.diagnosis.participation import (
     Participation,
 )
 from simulator.training.diagnosis.programs import feedback_on_models
-from simulator.training.diagnosis.tolerance import tolerance_warnings
+from simulator.training.diagnosis.tolerance import rare_excess_warnings, tolerance_warnings
 from simulator.training.diagnosis.unsummed import unsummed_vectors
 from simulator.training.runtime.runtime import Runtime
 
@@ -34,6 +35,8 @@ def diagnose(
     if runtime.board.timing_only:
         return
     yield from tolerance_warnings(runtime.aggregation.byzantine_inputs)
+    if runtime.board.diverged_updates.has_exploded:
+        yield from rare_excess_warnings(runtime.aggregation.byzantine_inputs)
     offline = set(runtime.tasks.offline_workers())
     lateness = runtime.summary.counters.lateness
     yield from participation.excluded_workers(lateness, offline, is_federated=declared.federated)
@@ -50,16 +53,24 @@ def diagnose(
         yield from adaptive_gossip_bias(runtime.experiment.optimizer_choice, learning)
     if is_gossip and (settings.compression or 'collect' not in calls):
         yield from participation.training_lost_in_crashes()
-    corrects_drift = 'client_drift' in declared.corrects
-    if corrects_drift:
+    if 'client_drift' in declared.corrects:
         yield from participation.stale_clients(offline)
-    if not runtime.channel.compressed_updates:
-        return
+    if runtime.channel.compressed_updates:
+        yield from _diagnose_compression(runtime, declared)
+
+
+def _diagnose_compression(runtime: Runtime, declared: TrainingProperties) -> Iterator[str]:
+    """Yield the warnings about a run in which workers compressed their updates."""
+    settings = runtime.settings
+    learning = runtime.experiment.learning
     optimizer = settings.server_optimizer  # the one that applies the decompressed updates
     if optimizer is None and runtime.channel.compressed_gradients:
         optimizer = runtime.experiment.optimizer_choice
     yield from repeated_momentum(settings, optimizer)
-    if not corrects_drift:  # corrected updates vanish at the optimum
+    if declared.federated and not runtime.channel.compressed_gradients:
+        client_optimizer = runtime.experiment.optimizer_choice
+        yield from adaptive_increment_bias(settings.compression, client_optimizer)
+    if 'client_drift' not in declared.corrects:  # corrected updates vanish at the optimum
         has_decay = optimizer is not None and bool(optimizer.options.get('weight_decay'))
         decays_late = has_decay and not runtime.weight_decay.is_moved
         yield from compression_bias(settings.compression, learning, decays_late=decays_late)

@@ -17,6 +17,7 @@ IDLE_FRACTION = 0.05  # of the rounds; a schedule is often a little shorter than
 
 MAX_SURPLUS = 0.1  # fraction of the samples in all batches that may be repeats without a warning
 DIVERGED_LOSS = 1e15  # a loss that overflows float32 within a few steps
+EXPLODED_RATIO = 100  # of a round's mean training loss to that of the first round
 HIDDEN_RATIO = 1e6  # by which the test loss must be lower for the divergence to go unnoticed
 
 
@@ -97,10 +98,15 @@ class DivergedUpdates:
         self._updates = 0
         self._diverged = 0
         self._first_round = 0
+        self._first_loss = 0.0
+        self.has_exploded = False  # whether the mean loss of a round exceeded `EXPLODED_RATIO`
 
     def record(self, round_: int, losses: Sequence[float]) -> None:
         """Record the training losses of the updates that were used in a round."""
         self._updates += len(losses)
+        mean_loss = sum(losses) / max(1, len(losses))
+        self._first_loss = self._first_loss or abs(mean_loss)
+        self.has_exploded |= not mean_loss <= EXPLODED_RATIO * self._first_loss
         if not sum(losses) < DIVERGED_LOSS:  # also true for NaN
             self._diverged += sum(not loss < DIVERGED_LOSS for loss in losses)
             self._first_round = self._first_round or round_

@@ -35,6 +35,21 @@ def tolerance_warnings(inputs: ByzantineInputs) -> Iterator[str]:
         yield _warning(rule, _pooled(counts))
 
 
+def rare_excess_warnings(inputs: ByzantineInputs) -> Iterator[str]:
+    """Yield a warning for a run whose loss exploded, if a rule was exceeded, but only rarely."""
+    if any(tolerance_warnings(inputs)):
+        return
+    for use, counts in inputs.counts.items():
+        pooled = _pooled(counts)
+        if _claims_tolerance(use.rule, counts) and any(map(partial(_exceeds, use.rule), pooled)):
+            yield Diagnostic(
+                'The training loss exploded, which a single corrupted aggregate can cause. '
+                f'{_warning(use.rule, pooled)}',
+                'assumption_violated',
+            )
+            return
+
+
 def summarize_inputs(inputs: ByzantineInputs) -> dict[str, int]:
     """Return the manifest's `byzantine_inputs`, which is empty if the scenario's rule never ran."""
     summaries = [
