@@ -87,6 +87,8 @@ class Design:
         The conditions, if they cross two varied keys. With a single condition, the variants.
     keys : tuple of str
         The varied keys, whether they define variants or conditions.
+    transposed : bool
+        Whether the scenario's variants are conditions, because the baseline is a value of a key.
     """
 
     variants: tuple[str, ...]
@@ -102,6 +104,7 @@ class Design:
     csv_variants: tuple[str, ...] = ()
     grid: Grid | None = None
     keys: tuple[str, ...] = ()
+    transposed: bool = False
 
     def under(self, condition: int) -> list[Group]:
         """Return each variant's group of runs for one experimental condition."""
@@ -275,6 +278,7 @@ def arrange(
         csv_variants=tuple(rows.csv_names),
         grid=grid,
         keys=keys,
+        transposed='variant' in conditions,
     )
     if baseline_key is not None:
         baseline_index = _baseline_index(factors[baseline_key], baseline)

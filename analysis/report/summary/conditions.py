@@ -8,6 +8,7 @@ from typing import Final
 
 from markupsafe import Markup
 
+from analysis.design import Design
 from analysis.groups import Group
 from analysis.measures import Criterion
 from analysis.report.phrases import say
@@ -46,14 +47,20 @@ def dominant_conditions(study: Study) -> Markup:
         f'{quantity(means[place], criterion.measure.kind)} {criterion.unit}'.rstrip()
         for place in (best, worst)
     )
-    noun = 'conditions'
-    if len(design.keys) == 1:
-        noun = f'choice of {design.keys[0].rpartition(".")[2].replace("_", " ")}'
     return say(
-        'The {} mattered more than the variant: {} averaged {} {}, versus {} {}.',
-        design.axis_noun or noun, criterion.subject,
+        'The {} mattered more than the {}: {} averaged {} {}, versus {} {}.',
+        *_name_factors(design), criterion.subject,
         first, design.where(best), second, where_again(design, worst),
     )  # fmt: skip
+
+
+def _name_factors(design: Design) -> tuple[str, str]:
+    """Return a noun for the conditions, and one for what is compared under each."""
+    if len(design.keys) != 1:
+        compared = 'compared setting' if design.transposed else 'variant'
+        return design.axis_noun or 'conditions', compared
+    choice = f'choice of {design.keys[0].rpartition(".")[2].replace("_", " ")}'
+    return ('variant', choice) if design.transposed else (design.axis_noun or choice, 'variant')
 
 
 def _is_established(criterion: Criterion, first: Group, second: Group, alpha: float) -> bool:

@@ -284,13 +284,16 @@ def _all_succeeded(study: Study, _: Comparisons) -> Sentences:
     verb = verbs.pop() if len(verbs) == 1 else f'{criterion.fails} in some or all seeds'
     if criterion.by == 'worst_accuracy':
         verb += ' under the worst attack'
-    places = {frozenset(p for v, p in failed if v == variant) for variant, _ in failed}
-    if not study.compared:
-        is_shared = len(places) == 1
-        verb += (
-            f' {where_all(design, sorted(places.pop()))}' if is_shared else ' under some conditions'
-        )
-    yield say('{} {}.', shortlist(names, 2), verb)
+    places = dict.fromkeys(tuple(p for v, p in failed if v == variant) for variant, _ in failed)
+    if study.compared:
+        yield say('{} {}.', shortlist(names, 2), verb)
+    elif len(places) == 1:
+        yield say('{} {} {}.', shortlist(names, 2), verb, where_all(design, *places))
+    elif len(names) == 2 and design.axis:
+        first, second = (where_all(design, conditions) for conditions in places)
+        yield say('{} {} {}, and {} {}.', names[0], verb, first, names[1], second)
+    else:
+        yield say('{} {} under some conditions.', shortlist(names, 2), verb)
 
 
 def _gap_exceeds_error(study: Study, comparisons: Comparisons) -> Sentences:
@@ -321,7 +324,10 @@ def _gap_exceeds_error(study: Study, comparisons: Comparisons) -> Sentences:
 
 
 def _relative_gap(criterion: Criterion, pair: tuple[Group, Group]) -> float:
-    low, high = sorted(map(criterion.mean, pair))
+    """Return the gap of the paired test, which the headline states, or else that of the means."""
+    contrast = criterion.test(*pair).contrast
+    is_ratio = contrast.relative and contrast.finite
+    low, high = sorted((1.0, contrast.value) if is_ratio else map(criterion.mean, pair))
     return high / low - 1 if low > 0 else inf
 
 

@@ -173,12 +173,12 @@ def _no_winner(criterion: Criterion, verdict: Verdict, rival: Group, budget: str
     return say(template, name, rival_name, metric, interval)
 
 
-def _tie_interval(criterion: Criterion, tests: Sequence[Evidence], subject: str) -> str:
+def _tie_interval(criterion: Criterion, tests: Sequence[Evidence], subject: str) -> Markup:
     """Return a clause such as `: the two are within 0.6 points (95 % CI, 5 seeds)`."""
     seeds = min(test.contrast.seeds for test in tests)
     if bound := within(criterion, tests):
-        return f': {subject} {bound} (95 % CI, {seeds} seeds)'
-    return f' ({seeds} seeds)'
+        return say(': {} {} (95 % CI, {} seeds)', subject, bound, seeds)
+    return say(' ({} seeds)', seeds)
 
 
 def _with_value(criterion: Criterion, group: Group) -> Markup:
@@ -221,12 +221,20 @@ def winners(study: Study) -> Answer:
     if is_untested:
         result += f'; {untested(seeds)}'
     elif any(test.contrast.drawn for test in tests):
-        closest = [verdict.tests[verdict.order[1]] for verdict in by_place.values()]
-        result += (
-            f' ({seeds} seeds)' if won else _tie_interval(criterion, closest, 'the best two are')
-        )
+        result += f' ({seeds} seeds)' if won else _best_two(study, [*by_place.values()])
     other = _largest_gap(study, comparisons)
     return Answer(result + '.', other, [*leads, *comparisons], max(1, len(leads)))
+
+
+def _best_two(study: Study, ties: Sequence[Verdict]) -> Markup:
+    """Bound the gap between the best two variants, and name them if they are always the same."""
+    variants = study.design.variants
+    best = sorted({group.index for verdict in ties for group in verdict.order[:2]})
+    subject = Markup('the best two are')
+    if len(best) == 2 < len(variants):
+        subject = say('the best two, {}, are', series([bold(variants[index]) for index in best]))
+    closest = [verdict.tests[verdict.order[1]] for verdict in ties]
+    return _tie_interval(study.criterion, closest, subject)
 
 
 def places_won(criterion: Criterion, by_place: Mapping[int, Verdict]) -> dict[int, list[int]]:
@@ -274,9 +282,10 @@ def _remainder(design: Design, won: Mapping[int, Sequence[int]]) -> int | None:
 
 
 def _largest_lead(criterion: Criterion, leads: Sequence[Comparison]) -> str:
-    """Return a phrase such as ', by 0.3', or '' if no lead has a size."""
-    size = max(effect_size(criterion, lead.ahead, lead.behind) for lead in leads)
-    if size <= 0:
+    """Return a phrase such as ', by 0.3', or '' if any lead has no size, and so no bound."""
+    sizes = [effect_size(criterion, lead.ahead, lead.behind) for lead in leads]
+    size = max(sizes)
+    if size <= 0 or min(sizes) < 0:
         return ''
     amount = number(size, 2)
     if criterion.relative:

@@ -132,4 +132,4 @@ def test_divergence_at_an_end_does_not_hide_that_of_another_variant_inside(make_
     results |= {('mean', 2): [None] * 5, ('sum', 1): [None] * 5}
     options = {'vary': COUNT, 'compare': {'by': 'final_loss', 'baseline': 0}}
     text = text_of(make_study(results, by='final_loss', **options))
-    assert text.endswith('Mean and sum diverged under some conditions.')
+    assert text.endswith('Mean diverged at 2 Byzantine nodes, and sum at 1 Byzantine node.')

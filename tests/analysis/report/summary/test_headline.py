@@ -196,6 +196,24 @@ def test_conditions_without_a_winner_are_mentioned(make_study, tree, has_tie):
     assert ('elsewhere, no variant' in text_of(make_study(results, vary=WORKERS))) == has_tie
 
 
+def test_a_lead_has_no_upper_bound_if_the_rival_missed_the_target(make_study):
+    text = text_of(make_study(sweep((2, 8), ring=(1, 1), tree=(1.1, None)), vary=WORKERS))
+    assert 'first at every number of workers (5 seeds)' in text
+
+
+@pytest.mark.parametrize(('tied', 'names'), [('tree', ', ring and tree,'), ('star', '')])
+def test_the_best_two_are_named_if_they_tie_under_every_condition(make_study, tied, names):
+    results = sweep((2, 8), ring=(1, 1), tree=(5, 5), star=(5, 5))
+    results |= {('tree', 2): LUCK, (tied, 8): LUCK}
+    assert f'the best two{names} are within' in text_of(make_study(results, vary=WORKERS))
+
+
+def test_a_close_lead_has_the_same_size_in_both_sentences(make_study):
+    results = {'ring': (1, 1, 1, 1, 100), 'tree': (1.04, 1.04, 1.04, 1.04, 102)}
+    text = text_of(make_study(results, compare={'by': 'time_to_target', 'baseline': 'ring'}))
+    assert text.count('3.6 %') == 2  # (1.04**4 * 1.02) ** (1 / 5)
+
+
 def test_a_close_lead_is_flagged_wherever_it_is_close(make_study):
     study = make_study(sweep((2, 4, 8), ring=(1, 1, 1), tree=(2, 1.03, 1.01)), vary=WORKERS)
     assert 'at 4 and 8 workers is close (at most 3.0 %)' in text_of(study)
@@ -342,6 +360,22 @@ def test_conditions_come_first_if_they_dwarf_the_variants(make_study, tree, is_f
     text = text_of(make_study(results, vary=WORKERS, compare={'by': 'time_to_target', **baseline}))
     assert text.startswith('The number of workers mattered more') == is_first
     assert ('1.1 s at 2 workers, versus 11 s at 8 workers' in text) == is_first
+
+
+@pytest.mark.parametrize(
+    ('baseline', 'heft', 'single', 'opening'),
+    [
+        ('heft', (1, 10), (1.2, 12), 'The choice of scheduler mattered more than the variant'),
+        ('fifo', (1, 1.2), (10, 12), 'The variant mattered more than the choice of scheduler'),
+    ],
+)
+def test_the_factor_that_mattered_is_named_whichever_has_the_baseline(
+    make_study, baseline, heft, single, opening
+):
+    results = sweep(('fifo', 'most_successors'), heft=heft, single=single)
+    compare = {'by': 'makespan', 'baseline': baseline}
+    study = make_study(results, by='makespan', vary='training.placement.scheduler', compare=compare)
+    assert text_of(study).startswith(opening)
 
 
 def test_conditions_that_differ_by_luck_do_not_come_first(make_study):
