@@ -121,9 +121,6 @@ WARNINGS = [
     (Cells(GRADIENTS, {'biased_top_k'}, {'weight_decay'}), 'biased_objective'),
     # PowerSGD has no contraction factor from which to derive a safe consensus step.
     (Cells({'pairwise'}, {'powersgd'}, {'curvature'}), 'lagging_copies'),
-    # A returning peer copies a neighbor's model, which compression keeps far from the others. The
-    # rule then meets the same outlier twice, or the attacker's training in an honest peer.
-    (Cells({'dpsgd', 'choco'}, {'churn'}, {'trimmed_mean', 'attacker'}), 'biased_objective'),
     # In a sample without the attacker, the rule drops the honest worker with the largest step.
     (
         Cells(

@@ -259,7 +259,7 @@ class Runtime:
             RestartRound(
                 experiment, roster, self.rounds, lifecycle, transfer, self.settings.timeout
             ),
-            CopyFromPeer(roster, self.neighbors, self.rounds, transfer),
+            CopyFromPeer(roster, self.neighbors, self.rounds, transfer, cluster.seeds),
             Failover(experiment, self.settings, roster, lifecycle),
             has_replicas=bool(self.settings.replicas),
         )

@@ -259,3 +259,15 @@ def test_an_attacker_with_honest_values_restarts_like_an_honest_peer(simulate):
     summary = simulate(training, 10, 4, cluster=cluster, adversary=adversary)
     sent = table(summary['folder'], 'messages').query('source == 1 and kind == "model"')
     assert sent.bytes.max() == 4 * len(model(summary['folder']))
+
+
+def test_returning_peers_copy_all_equal_neighbors_equally_often(simulate):
+    """The three other peers wait for the crashed one, so they are all in the same round."""
+    crashes = [{'devices': 3, 'at': f'{7 * n + 2} s', 'until': f'{7 * n + 6} s'} for n in range(60)]
+    cluster = {'link': {'latency': '0.4 s'}, 'faults': [{'churn': crash} for crash in crashes]}
+    training = {'gossip': {'overlay': 'complete', 'compression': ['float16']}}
+    summary = simulate(training, 300, 4, cluster=cluster)
+    uncompressed = 4 * len(model(summary['folder']))
+    copies = table(summary['folder'], 'messages').query(f'target == 3 and bytes >= {uncompressed}')
+    assert len(copies) == 60
+    assert np.bincount(copies.source, minlength=3) == pytest.approx(20, abs=11)  # 3 sigma

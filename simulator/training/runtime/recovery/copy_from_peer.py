@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from simulator.diagnostics.errors import StalledError
+from simulator.seeds import Seeds
 from simulator.training.runtime.execution.state import NodeState, Roster
 from simulator.training.runtime.messaging.neighbors import Neighbors
 from simulator.training.runtime.recovery.snapshot import Snapshot
@@ -14,16 +15,23 @@ class CopyFromPeer:
     """Restores a restarted node from the state of a live node with the same role.
 
     The node continues in its peer's round. In-neighbors are preferred as the source, then the node
-    in the earliest round. No other node is interrupted.
+    in the earliest round. Ties are broken at random, because a copied model counts twice. No other
+    node is interrupted.
     """
 
     def __init__(
-        self, roster: Roster, neighbors: Neighbors, rounds: Rounds, transfer: StateTransfer
+        self,
+        roster: Roster,
+        neighbors: Neighbors,
+        rounds: Rounds,
+        transfer: StateTransfer,
+        seeds: Seeds,
     ):
         self._roster = roster
         self._neighbors = neighbors
         self._rounds = rounds
         self._transfer = transfer
+        self._seeds = seeds
 
     def recover(self, node: NodeState) -> None:
         """Choose a live peer and start sending its state to the restarted *node*."""
@@ -37,7 +45,11 @@ class CopyFromPeer:
         ]
         if not peers:
             raise StalledError('The model is lost, because all nodes that held it have crashed.')
-        source = min(peers, key=lambda peer: (peer.id not in in_neighbors, peer.round, peer.id))
+        peers = [peer for peer in peers if peer.id in in_neighbors] or peers
+        earliest = min(peer.round for peer in peers)
+        peers = [peer for peer in peers if peer.round == earliest]
+        rng = self._seeds.stream('recovery', node=node.id, life=node.life)
+        source = peers[rng.integers(len(peers))]
         self._transfer.send(source, node, None, self._arrived, self.recover)
 
     def _arrived(self, node: NodeState, snapshot: Snapshot) -> None:
