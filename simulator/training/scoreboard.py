@@ -20,7 +20,7 @@ from simulator.learning import Evaluation, Learning, Samples
 from simulator.learning.arrays import DIVERGENCE, Floats
 from simulator.recording import Progress
 from simulator.results.measures import Direction, Kind, Target, target_of
-from simulator.training.diagnosis.convergence import DivergedUpdates
+from simulator.training.diagnosis.convergence import DivergedUpdates, LossTrend
 from simulator.training.journal.journal import Journal, observe
 from simulator.training.outputs import checkpoint_arrays, progress_report, summarize_run
 from simulator.training.stopping import ROUNDING, Every, Stop, should_stop
@@ -184,6 +184,7 @@ class Scoreboard:
             self._target_checks = TargetChecks(self.learning)
         self.test_passes = 1
         self.diverged_updates = DivergedUpdates()
+        self.loss_trend = LossTrend()
         self.batch_loss: float | None = None
         self.scopes: dict[str, dict[str, str]] = {}
         self.metrics: dict[str, Any] = {'target': None}
@@ -313,6 +314,7 @@ class Scoreboard:
             self.batch_loss = loss = sum(losses) / len(losses)
             self.metric('train_loss', loss)
             self.diverged_updates.record(self.rounds, losses)
+            self.loss_trend.record(loss)
         self.cluster.clock.progress()
         for search in self._pending_searches():
             search.round_done(self.spent())

@@ -35,7 +35,7 @@ def diagnose(
     if runtime.board.timing_only:
         return
     yield from tolerance_warnings(runtime.aggregation.byzantine_inputs)
-    if runtime.board.diverged_updates.has_exploded:
+    if runtime.board.loss_trend.has_setback:
         yield from rare_excess_warnings(runtime.aggregation.byzantine_inputs)
     offline = set(runtime.tasks.offline_workers())
     lateness = runtime.summary.counters.lateness
@@ -67,7 +67,8 @@ def _diagnose_compression(runtime: Runtime, declared: TrainingProperties) -> Ite
     if optimizer is None and runtime.channel.compressed_gradients:
         optimizer = runtime.experiment.optimizer_choice
     yield from repeated_momentum(settings, optimizer)
-    if declared.federated and not runtime.channel.compressed_gradients:
+    compresses_client_steps = declared.federated and not runtime.channel.compressed_gradients
+    if compresses_client_steps and runtime.board.loss_trend.has_setback:
         client_optimizer = runtime.experiment.optimizer_choice
         yield from adaptive_increment_bias(settings.compression, client_optimizer)
     if 'client_drift' not in declared.corrects:  # corrected updates vanish at the optimum

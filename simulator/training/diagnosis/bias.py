@@ -110,7 +110,7 @@ def feedback_bias(settings: Settings, learning: Learning, *, decays_late: bool) 
 
 
 def adaptive_increment_bias(stages: Sequence[Choice], optimizer: Choice | None) -> Iterator[str]:
-    """Yield a warning if clients send increments of updates that their optimizer normalizes.
+    """Yield a warning for a run whose loss rose, if clients sent increments of normalized steps.
 
     Entries that flip their sign then take up every packet, and the others keep a stale estimate.
     """
@@ -119,9 +119,10 @@ def adaptive_increment_bias(stages: Sequence[Choice], optimizer: Choice | None) 
     for stage in stages:
         if stage.properties.sends_increments:
             yield Diagnostic(
-                f'{stage.name} assumes that updates change little between rounds, but those of '
-                f'{optimizer.name} on the clients can keep flipping their signs. Stale entries can '
-                'then carry the model away from the optimum. Use `error_feedback`, or `sgd`.',
+                f'The training loss rose. {stage.name} assumes that updates change little between '
+                f'rounds, but those of {optimizer.name} on the clients can keep flipping their '
+                'signs. Stale entries can then carry the model away from the optimum. Use '
+                '`error_feedback`, or `sgd`.',
                 'biased_objective',
             )
 

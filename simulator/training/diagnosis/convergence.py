@@ -17,8 +17,11 @@ IDLE_FRACTION = 0.05  # of the rounds; a schedule is often a little shorter than
 
 MAX_SURPLUS = 0.1  # fraction of the samples in all batches that may be repeats without a warning
 DIVERGED_LOSS = 1e15  # a loss that overflows float32 within a few steps
-EXPLODED_RATIO = 100  # of a round's mean training loss to that of the first round
 HIDDEN_RATIO = 1e6  # by which the test loss must be lower for the divergence to go unnoticed
+
+EXPLODED_RATIO = 100  # of a round's mean training loss to that of the first round
+MAX_LOST_PROGRESS = 0.1  # fraction of the decrease from the first training loss to the lowest
+SMOOTHING = 0.1  # weight of the latest round in the moving average of the training loss
 
 
 def warn_about_training(scoreboard: Scoreboard, *, trains: bool) -> None:
@@ -91,6 +94,44 @@ def _warn_about_ngram_counts(scoreboard: Scoreboard) -> None:
         )
 
 
+class LossTrend:
+    """Follows the mean training loss of each round, to detect a setback.
+
+    Examples
+    --------
+    >>> trend = LossTrend()
+    >>> for loss in [2.3] + [0.3, 0.7] * 50:
+    ...     trend.record(loss)
+    >>> trend.has_setback
+    False
+    >>> for loss in [2.3] * 3:
+    ...     trend.record(loss)
+    >>> trend.has_setback
+    True
+    """
+
+    def __init__(self) -> None:
+        self._first = 0.0
+        self._average = 0.0
+        self._lowest = 0.0
+        self._has_exploded = False
+
+    def record(self, loss: float) -> None:
+        """Record the mean training loss of a round."""
+        if not self._first:
+            self._first = self._average = self._lowest = loss
+        self._average += SMOOTHING * (loss - self._average)
+        self._lowest = min(self._lowest, self._average)
+        self._has_exploded |= not loss <= EXPLODED_RATIO * abs(self._first)  # also true for NaN
+
+    @property
+    def has_setback(self) -> bool:
+        """Whether the loss has ever exploded, or has now doubled or lost a part of its progress."""
+        progress = self._first - self._lowest
+        max_rise = min(MAX_LOST_PROGRESS * progress, abs(self._lowest))
+        return self._has_exploded or self._average - self._lowest > max_rise
+
+
 class DivergedUpdates:
     """Counts the honest workers' updates whose training loss diverged."""
 
@@ -98,15 +139,10 @@ class DivergedUpdates:
         self._updates = 0
         self._diverged = 0
         self._first_round = 0
-        self._first_loss = 0.0
-        self.has_exploded = False  # whether the mean loss of a round exceeded `EXPLODED_RATIO`
 
     def record(self, round_: int, losses: Sequence[float]) -> None:
         """Record the training losses of the updates that were used in a round."""
         self._updates += len(losses)
-        mean_loss = sum(losses) / max(1, len(losses))
-        self._first_loss = self._first_loss or abs(mean_loss)
-        self.has_exploded |= not mean_loss <= EXPLODED_RATIO * self._first_loss
         if not sum(losses) < DIVERGED_LOSS:  # also true for NaN
             self._diverged += sum(not loss < DIVERGED_LOSS for loss in losses)
             self._first_round = self._first_round or round_

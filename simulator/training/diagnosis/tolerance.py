@@ -36,14 +36,14 @@ def tolerance_warnings(inputs: ByzantineInputs) -> Iterator[str]:
 
 
 def rare_excess_warnings(inputs: ByzantineInputs) -> Iterator[str]:
-    """Yield a warning for a run whose loss exploded, if a rule was exceeded, but only rarely."""
+    """Yield a warning for a run whose loss rose, if a rule was exceeded, but only rarely."""
     if any(tolerance_warnings(inputs)):
         return
     for use, counts in inputs.counts.items():
         pooled = _pooled(counts)
         if _claims_tolerance(use.rule, counts) and any(map(partial(_exceeds, use.rule), pooled)):
             yield Diagnostic(
-                'The training loss exploded, which a single corrupted aggregate can cause. '
+                'The training loss rose, which a single corrupted aggregate can cause. '
                 f'{_warning(use.rule, pooled)}',
                 'assumption_violated',
             )
