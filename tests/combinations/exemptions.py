@@ -14,15 +14,18 @@ GOSSIP = {name for name, subject in SUBJECTS.items() if subject.algorithm == 'go
 
 
 class Cells(NamedTuple):
-    """The cells of some subjects that have one of `features`, and one of `together_with`."""
+    """The cells of some subjects that have one feature of each of up to three sets."""
 
     subjects: set
     features: set
     together_with: set | None = None
+    also_with: set | None = None
 
     def contain(self, subject, features):
-        has_second = self.together_with is None or not self.together_with.isdisjoint(features)
-        return subject in self.subjects and not self.features.isdisjoint(features) and has_second
+        groups = (self.features, self.together_with, self.also_with)
+        return subject in self.subjects and all(
+            group is None or not group.isdisjoint(features) for group in groups
+        )
 
 
 def biased(reason, remains):
@@ -76,7 +79,7 @@ EXEMPTIONS = [
         Exemption('In a race, an attacker that delays its updates counts for less.', 'mixture'),
     ),
     (
-        Cells({'pairwise'}, {'rush'}, {'curvature'}),
+        Cells({'pairwise'}, {'rush'}, {'curvature'}, {'weight_decay'}),
         Exemption('A rushing peer discards the steps that its neighbors pass to it.', 'mixture'),
     ),
     (

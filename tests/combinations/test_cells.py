@@ -35,6 +35,7 @@ FORMER_FAULTS = [
     'optimum/decoupled/local_steps+server_momentum',  # learners discarded half of their steps
     'optimum/bsp/top_k+leave+rush',  # the attacker kept sending a departed worker's gradient
     'optimum/moshpit/powersgd+adam+leave+rush',  # and a model that was broadcast once
+    'optimum/choco/random_k+churn+trimmed_mean',  # returning peers all copied worker 0
     'optimum/pairwise/schedule+flood',  # the attacker stayed in round 1, at the full learning rate
 ]
 
@@ -158,5 +159,21 @@ def test_a_rule_that_drops_an_honest_client_from_a_fifth_of_the_cohorts_warns(la
     ],
 )
 def test_ef21_on_the_adam_steps_of_clients_warns(lab, subject, names, warns):
-    setup = set_up(SUBJECTS[subject], [FEATURES[name] for name in names], rounds=2)
+    setup = set_up(SUBJECTS[subject], [FEATURES[name] for name in names], NOISY)
     assert ('flipping' in lab.run(setup).warnings.get('biased_objective', '')) == warns
+
+
+@pytest.mark.parametrize(
+    ('name', 'shrinkage'),
+    [
+        # The attacker has a zero gradient and hears one of its two neighbors, so it counts twice.
+        ('gradient_tracking', (5 / 7) / (5 / 7 + 1 / 4)),
+        ('demo', 1),  # the decay is too weak to outweigh a sign
+    ],
+)
+def test_weight_decay_under_rush_has_the_bias_that_its_exemption_states(lab, name, shrinkage):
+    subject = lab.calibrated(SUBJECTS[name])
+    faster = replace(subject, gain=(subject.gain or 1) / 4)  # the attacker slows training down
+    setup = set_up(faster, [FEATURES['weight_decay'], TIMING_ATTACKS['rush']], 4 * NOISY)
+    prediction = setup.problem.prediction(lab.run(setup).model['parameters'])
+    assert prediction == pytest.approx(shrinkage * setup.problem.targets[0], abs=0.005)
