@@ -25,7 +25,7 @@ _NOUNS: Final = {part: label for part, (label, _) in STEP_PARTS.items()} | {
     'optimizer': 'the optimizer',
     'bubble': 'the pipeline bubble',
     'outside': 'synchronization between workers',
-    'disturbed': 'synchronization and failures',
+    'disturbed': 'failures and checkpoints',
     'kept': 'useful steps',
     'saving': 'saving checkpoints',
     'lost': 'work lost in failures',
@@ -161,7 +161,11 @@ def _failures_decide(steps: Sequence[_Breakdown]) -> bool:
 def _step(group: Group) -> _Breakdown:
     parts = mean_parts(group, 'step')
     if parts and 'goodput' in group.first.summary:
-        parts['disturbed'] = parts.pop('outside')
+        disturbed = parts['outside']
+        if group.first.summary['parallelism']['workers'] > 1:  # goodput includes synchronization
+            goodput = fmean(run.summary.get('goodput', 1.0) for run in group.runs)
+            disturbed = min(disturbed, (1 - goodput) * sum(parts.values()))
+        parts |= {'disturbed': disturbed, 'outside': parts['outside'] - disturbed}
     return _Breakdown('a step', parts)
 
 

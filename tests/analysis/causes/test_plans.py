@@ -73,6 +73,20 @@ def test_a_single_plan_gets_its_bottleneck(simulate, gbps, part, removal):
     assert after <= 2 / 3 * before
 
 
+@pytest.mark.parametrize(
+    ('gbps', 'save', 'part'),
+    [(1, '1 s', 'synchronization between workers'), (400, '100 s', 'failures and checkpoints')],
+)
+def test_synchronization_is_told_from_checkpoints(simulate, gbps, save, part):
+    # Exchanging 8 GB per GPU takes 64 s at 1 Gb/s, and 0.16 s at 400 Gb/s.
+    plan = {'pipeline': 2, 'data': 1, 'recompute': 'full'}
+    checkpoint = {'every': '10 s', 'save': save}
+    sentence, _ = simulate(
+        [plan], gbps, training='all_reduce', checkpoint=checkpoint, stop={'steps': 8}
+    )
+    assert sentence.partition(' for ')[2].startswith(part)
+
+
 def test_more_gpus_are_described_by_the_overhead_that_grows(simulate):
     vary = {'cluster.topology.gpu_nodes.workers': [4, 8]}
     sentence, _ = simulate([{'pipeline': 4}], 1600, vary=vary)
