@@ -413,7 +413,7 @@ def grid_edge_notice(study: Study) -> Markup:
         else say('{} for {}', key, _names(groups))
         for key, groups in by_key.items()
     ]
-    template = 'The best {} is at the edge of the search range; a better value may lie outside it.'
+    template = 'The best {} is at the edge of the values tried; a better one may lie beyond them.'
     return say(template, series(parts)) if parts else Markup('')
 
 

@@ -35,7 +35,7 @@ def test_tuning_is_noted_and_the_edge_of_its_range_reaches_the_terminal(make_stu
     tree.first.manifest['tuned'] = {'by': 'final_loss', 'trials': 9, 'values': {}}
     assert notes(study)[-1].startswith(f'Each variant was {how} to 9 trials')
     tree.first.manifest['tuned']['at_an_end'] = ['learning.optimizer.sgd.lr']
-    assert 'best learning rate for tree is at the edge of the search range' in brief(study).text()
+    assert 'best learning rate for tree is at the edge of the values tried' in brief(study).text()
 
 
 def test_variants_that_details_leave_out_are_named(make_study):
