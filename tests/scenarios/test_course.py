@@ -100,7 +100,7 @@ def run_course(out, *options):
     result = CliRunner().invoke(main, ['run', str(COURSE), '--out', str(out), *options])
     assert result.exit_code == 0, result.stderr
     assert Path(result.stdout.splitlines()[-1]) == out / 'index.html'
-    return {file: headline_of(file, out) for file in COURSE.rglob('*.yaml')}
+    return {file: headline_of(file, out) for file, _ in QUOTES}
 
 
 @pytest.mark.slow
