@@ -56,7 +56,7 @@ def is_final_value(criterion: Criterion) -> bool:
 def common_budget(groups: Sequence[Group]) -> str:
     """Return the training length that all runs share, such as `30 rounds`, or ''.
 
-    Diverged runs are ignored.
+    Nearly equal numbers of epochs give a range. Diverged runs are ignored.
     """
     summaries = [r.summary for g in groups for r in g.runs if 'diverged' not in r.summary]
     for column in ('rounds', 'simulated_seconds', 'epochs'):
@@ -65,7 +65,8 @@ def common_budget(groups: Sequence[Group]) -> str:
         if spent and 0 < max(spent) <= tolerance * min(spent):
             if column == 'simulated_seconds':
                 return quantity(min(spent), 'seconds')
-            return count(number(min(spent), 2), column)
+            ends = dict.fromkeys(number(end, 2) for end in (min(spent), max(spent)))
+            return count(' to '.join(ends), column)
     return ''
 
 
