@@ -32,6 +32,8 @@ from analysis.report.tables.results import Unit, grid_unit
 from analysis.text import spread
 from analysis.verdict import select_crossovers, verdicts
 
+_MAX_GRID_ROWS: Final = 12
+
 _COST_AXES: Final[dict[str, Axis]] = {
     'time_to_target': 'seconds',
     'rounds_to_target': 'rounds',
@@ -146,22 +148,38 @@ def _variants_by_condition(study: Study) -> Figure:
     columns = [design.heading(place) for place in range(len(design.conditions))]
     # fractions are comparable across attacks, but errors under a weak attack would set the scale
     by_column = not design.worst or study.criterion.measure.kind != 'share'
-    options = {'worst': design.worst, 'by_column': by_column}
-    return _heat_map_figure(study, design.cells, design.variants, columns, **options)
+    cells = dict(design.cells)
+    if design.worst:  # each seed has its own worst attack, so this is not the worst of the means
+        cells |= {(group.index, len(columns)): group for group in study.compared}
+        columns.append('worst case')
+    return _heat_map_figure(study, cells, design.variants, columns, by_column=by_column)
 
 
 def _grid_figure(study: Study, grid: Grid) -> Figure:
-    """Return a heat map of a single variant over two varied keys."""
-    cells = {cell: study.design.cells[0, place] for cell, place in grid.places.items()}
-    return _heat_map_figure(study, cells, *grid.labels)
+    """Return a heat map over two varied keys, with one row per variant and value of the first."""
+    design, variants = study.design, study.design.variants
+    rows, columns = grid.labels
+    cells = {
+        (row * len(variants) + group.index, column): group
+        for (row, column), place in grid.places.items()
+        for group in design.under(place)
+    }
+    labels = [f'{row}: {name}' if len(variants) > 1 else row for row in rows for name in variants]
+    return _heat_map_figure(study, cells, labels, columns)
 
 
 def _winner_figure(study: Study, grid: Grid) -> Figure:
-    """Return a map of the best variant and its result over two varied keys."""
+    """Return a map of the best variant and its result over two varied keys.
+
+    If one variant wins everywhere, that would hide all others, so a heat map shows them.
+    """
     design, criterion = study.design, study.criterion
     by_place = dict(enumerate(verdicts(criterion, design)))
     won = {} if study.unlike else places_won(criterion, by_place)
     winners = {place: variant for variant, places in won.items() for place in places}
+    has_one_winner = len(won) == 1 and len(winners) == len(by_place)
+    if has_one_winner and len(grid.labels[0]) * len(design.variants) <= _MAX_GRID_ROWS:
+        return _grid_figure(study, grid)
     unit = grid_unit(study)
     cells = {}
     for cell, place in grid.places.items():
@@ -189,7 +207,6 @@ def _heat_map_figure(
     rows: Sequence[str],
     columns: Sequence[str],
     *,
-    worst: bool = False,
     by_column: bool = False,
 ) -> Figure:
     criterion = study.criterion
@@ -207,10 +224,10 @@ def _heat_map_figure(
             instead[place] = _format_mean(criterion, g, unit)
     draw = partial(
         heat_map, values=values.tolist(), rows=rows, columns=columns, kind=kind, best=best,
-        worst=worst, by_column=by_column, instead=instead,
+        by_column=by_column, instead=instead,
     )  # fmt: skip
-    size = heat_map_size(len(rows), len(columns) + worst)
-    sentences = [_seed_caption('Mean over seeds.', [*cells.values()])]
+    size = heat_map_size(len(rows), len(columns))
+    sentences = [_seed_caption('Mean over seeds.', study.design.groups)]
     if np.isinf(values).any():
         sentences.append(f'Outlined: {criterion.failure} in at least one seed.')
     if np.isnan(values).any():

@@ -16,8 +16,9 @@ from analysis.report.summary.comparison import baseline_condition, baseline_vari
 from analysis.report.summary.conditions import dominant_conditions
 from analysis.report.summary.outcomes import Answer
 from analysis.report.summary.premises import main_caveat
-from analysis.report.summary.ranking import ranking, trend, winners
+from analysis.report.summary.ranking import places_won, ranking, trend, winners
 from analysis.report.tables.speedup import scaling_sentence
+from analysis.verdict import verdicts
 
 
 def headline(study: Study, *, extra: Sequence[Markup] = ()) -> list[Markup]:
@@ -40,12 +41,21 @@ def answer_of(study: Study) -> Answer:
     if reason := _why_unranked(study):
         return Answer(reason)
     answer = baseline_condition(study) or baseline_variant(study) or _without_baseline(study)
-    if study.design.grid and study.design.baseline is not None and not study.compared:
+    if _has_contested_grid(study):
         answer = answer._replace(other=winners(study).result)
     if not sweeps_epsilon(study):
         return answer
     other = answer.result if len(study.design.variants) > 1 else Markup('')
     return Answer(epsilon_sentence(study), other, answer.comparisons, answer.stated)
+
+
+def _has_contested_grid(study: Study) -> bool:
+    """Return whether a study is a grid with a baseline variant that does not win every cell."""
+    design = study.design
+    if not design.grid or design.baseline is None or study.compared:
+        return False
+    won = places_won(study.criterion, dict(enumerate(verdicts(study.criterion, design))))
+    return len(won.get(design.baseline, ())) < len(design.conditions)
 
 
 def _without_baseline(study: Study) -> Answer:

@@ -425,3 +425,11 @@ def test_a_curve_that_grows_from_zero_by_decades_has_a_log_axis(make_curves):
     study = make_curves({('', 1, 1): [1.0, 0.9999, 0.99, 0.1]})  # the loss is 1 - accuracy
     ax = learning(Figure().add_subplot(), study.groups, x='rounds', y='test_loss')
     assert ax.get_yscale() == 'log'
+
+
+def test_the_worst_case_column_takes_the_worst_attack_of_each_seed(make_study):
+    results = {('krum', 'alie'): (0.2, 0.8), ('krum', 'ipm'): (0.8, 0.4)}
+    results |= {('median', attack): (0.7, 0.7) for attack in ('alie', 'ipm')}
+    options = {'vary': 'adversary.workers.attack', 'compare': {'by': 'worst_accuracy'}}
+    ax = drawn(answer(make_study(results, by='final_accuracy', **options)).panels[0])
+    assert [text.get_text() for text in ax.texts[:3]] == ['0.50', '0.60', '0.30']
