@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Callable, Iterator, Mapping, Sequence
-from math import inf, isnan
+from math import inf, isfinite, isnan
 from statistics import fmean
 from typing import Final, NamedTuple
 
@@ -29,6 +29,7 @@ from analysis.report.summary.outcomes import (
     leads_and_ties,
     name_and_place,
     name_beside,
+    stopped_after,
     subject,
     ties,
     variant_name,
@@ -75,15 +76,43 @@ def _ended_alike(study: Study, _: Comparisons) -> Sentences:
     yield say('{} {} {}{}; set {}.', name, verb, stop_target(group.first), where, remedy)
 
 
-def _variants_differ(study: Study, _: Comparisons) -> Sentences:
+def _identical_groups(study: Study) -> Iterator[tuple[list[Group], Markup]]:
+    """Yield each set of groups with identical results, and their names."""
     design = study.design
     for cells in identical_cells(study.criterion, design):
         groups = [design.cells[cell] for cell in cells]
-        keys = [*map(groups[0].first.written_key, differences([g.scenario for g in groups]))]
         names = shortlist([variant_name(study, group) for group in groups], 2)
         if groups[0].index == groups[1].index:
             names = shortlist([design.label(place) for _, place in cells])
-        if keys:
+        yield groups, names
+
+
+def _has_other_values(study: Study, groups: Sequence[Group]) -> bool:
+    """Return whether the keys in which *groups* differ have further values, which may act."""
+    settings = differences([group.scenario for group in groups])
+    return bool(settings) and all(
+        any(at(group.scenario, key) not in (None, *values) for group in study.groups)
+        for key, values in settings.items()
+    )
+
+
+def _values_differ(study: Study, _: Comparisons) -> Sentences:
+    """Name equivalent values of a key, such as the median and a mean trimmed to one input."""
+    for groups, names in _identical_groups(study):
+        if _has_other_values(study, groups):
+            keys = _code(_differing_keys(groups))
+            yield say('As values of {}, {} gave identical results.', keys, names)
+
+
+def _differing_keys(groups: Sequence[Group]) -> list[str]:
+    return [*map(groups[0].first.written_key, differences([g.scenario for g in groups]))]
+
+
+def _variants_differ(study: Study, _: Comparisons) -> Sentences:
+    for groups, names in _identical_groups(study):
+        if _has_other_values(study, groups):
+            continue
+        if keys := _differing_keys(groups):
             yield say('{} had no effect: {} gave identical results.', _code(keys), names)
         elif varied := _code([*groups[0].vary], 'or'):
             template = '{} ran with identical settings; check whether {} overwrites their {}.'
@@ -286,7 +315,7 @@ def _all_succeeded(study: Study, _: Comparisons) -> Sentences:
         verb += ' under the worst attack'
     places = dict.fromkeys(tuple(p for v, p in failed if v == variant) for variant, _ in failed)
     if study.compared:
-        yield say('{} {}.', shortlist(names, 2), verb)
+        yield say('{} {}{}.', shortlist(names, 2), verb, _early_stop(study, [*failed.values()]))
     elif len(places) == 1:
         yield say('{} {} {}.', shortlist(names, 2), verb, where_all(design, *places))
     elif len(names) == 2 and design.axis:
@@ -294,6 +323,20 @@ def _all_succeeded(study: Study, _: Comparisons) -> Sentences:
         yield say('{} {} {}, and {} {}.', names[0], verb, first, names[1], second)
     else:
         yield say('{} {} under some conditions.', shortlist(names, 2), verb)
+
+
+def _early_stop(study: Study, failed: Sequence[Group]) -> Markup:
+    """Return a clause for a miss that was stopped at a lower cost than another variant needed."""
+    criterion = study.criterion
+    if not criterion.by.endswith('_to_target'):
+        return Markup('')
+    needed = max(filter(isfinite, map(criterion.mean, study.compared)), default=0.0)
+    for group in failed:
+        stops = [low for low, high in criterion.seed_bounds(group).values() if low < high == inf]
+        if stops and fmean(stops) < needed:
+            name = say(' {}', variant_name(study, group)) if len(failed) > 1 else ''
+            return say(', but{} was stopped after {}', name, stopped_after(criterion, group))
+    return Markup('')
 
 
 def _gap_exceeds_error(study: Study, comparisons: Comparisons) -> Sentences:
@@ -391,6 +434,7 @@ PREMISES: Final = (
     Premise(budgets.unequal_rounds_in_final_value),
     Premise(budgets.reversals),
     Premise(_all_succeeded),
+    Premise(_values_differ),
     Premise(_common_stragglers_matter),
     Premise(reversals_within_range, local=True),
     Premise(_gap_exceeds_error, local=True),

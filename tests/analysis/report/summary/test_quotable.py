@@ -146,3 +146,35 @@ def test_a_grid_has_one_unit_and_names_the_region_of_each_winner(simulate):
     assert frame(table)['variant'].tolist() == ['ring', 'server']
     cells = answer(study).panels[0].draw.keywords['cells']
     assert [cell for cell, (_, name, _) in cells.items() if name == 'ring'] == [(0, 0), (1, 0)]
+
+
+def test_a_grid_that_the_baseline_wins_everywhere_shows_its_rival(simulate):
+    study = simulate(
+        variants={'server': SERVER, 'ring': {}},
+        vary={'cluster.link.latency': ['1 s', '2 s'], 'learning.batch_size': [2, 4]},
+        compare={'by': 'time_per_round', 'baseline': 'server'},
+    )
+    assert text_of(study).count('3.0 times as high with ring') == 2
+    figure = answer(study).panels[0].draw.keywords
+    assert [row.split()[-1] for row in figure['rows']] == ['server', 'ring'] * 2
+    # 4 hops against 12
+    assert [row[0] for row in figure['values']] == pytest.approx([4, 12, 8, 24], rel=0.01)
+
+
+@pytest.mark.parametrize('others', [[], ['mean']])
+def test_equivalent_rules_do_not_make_the_choice_of_rule_ineffective(simulate, others):
+    rules = ['median', {'trimmed_mean': {'f': 1}}, *others]
+    study = simulate(
+        {'topology': {'star': {'workers': 3, 'servers': 1}}},
+        vary={'training.parameter_server.aggregation': rules},
+        **SERVER,
+    )
+    assert 'identical' in text_of(study)
+    assert ('had no effect' in text_of(study)) == (not others)
+
+
+def test_a_last_round_that_overshoots_the_epochs_shows_in_the_budget(simulate):
+    variants = {f'{k} steps': {'training': {'all_reduce': {'local_steps': k}}} for k in (1, 12)}
+    study = simulate(stop={'epochs': 3}, variants=variants)
+    # 34 and 36 steps of 4 x 32 samples, of about 1,440
+    assert 'after 3 to 3.2 epochs' in text_of(study)
