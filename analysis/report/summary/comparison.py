@@ -34,7 +34,7 @@ __all__ = ['MOST', 'against_baseline', 'against_reference', 'caveat']
 
 MOST: Final = MAX_NAMES
 
-_MAX_CHANGES: Final = 3  # variants that one sentence describes in full
+_MAX_CHANGES: Final = 4  # variants that one sentence describes in full
 
 
 class _Pair(NamedTuple):
@@ -61,7 +61,7 @@ def _sentences(answer: Answer | None) -> list[Markup]:
 
 
 def baseline_variant(study: Study) -> Answer | None:
-    """Compare the best variant with the baseline, and then the one that differs most from it.
+    """Compare the variants with the baseline, best first. Of many, it gives the extremes.
 
     Of several conditions, the one with the largest difference is described.
     """
@@ -79,29 +79,31 @@ def baseline_variant(study: Study) -> Answer | None:
     place = max(finite or pairs, key=lambda pair: _size(study, pair)).place
     here = [pair for pair in finite if pair.place == place]
     here.sort(key=lambda pair: criterion.key(criterion.mean(pair.group)))
-    shown = _best_and_largest(study, here)
+    shown = here if len(here) <= _MAX_CHANGES else _best_and_largest(study, here)
     reference = cells[baseline, place]
     name, value = variant_name(study, reference), criterion.format_result(reference)
     metric = criterion.subject + after_budget(study, [reference, *(p.group for p in shown)])
     parts = series([_difference(study, pair) for pair in shown])
     if not shown and not criterion.arrived(reference):
-        result = say('no variant {} in every seed.', criterion.arrives)
+        result = say('no variant {} in every seed', criterion.arrives)
     elif not shown:
-        result = say('{} was {} with the baseline, {}.', metric, value, name)
+        result = say('{} was {} with the baseline, {}', metric, value, name)
     elif has_no_mean(criterion, reference):
         failure = with_verb(criterion, reference)
-        result = say('{} was {}; the baseline, {}, {}.', metric, parts, name, failure)
+        result = say('{} was {}; the baseline, {}, {}', metric, parts, name, failure)
     else:
-        result = say('compared with {} ({}), {} was {}.', name, value, metric, parts)
+        result = say('compared with {} ({}), {} was {}', name, value, metric, parts)
     if not study.compared:
         result = say('{}, {}', design.where(place), result)
+    comparisons = _comparisons(study, [*shown, *pairs])
+    if overtaking := _overtaking(study, pairs):  # part of the result, so no caveat displaces it
+        return Answer(say('{}; {}.', result, overtaking), Markup(''), comparisons, len(shown))
     other = (
-        _overtaking(study, pairs)
-        or _largest_gain(study, finite, place)
+        _largest_gain(study, finite, place)
         or _elsewhere(study, finite, shown)
         or _certainty(study, shown)
     )
-    return Answer(result, other, _comparisons(study, [*shown, *pairs]), len(shown))
+    return Answer(result + '.', other, comparisons, len(shown))
 
 
 def _size(study: Study, pair: _Pair) -> float:
@@ -161,7 +163,7 @@ def _overtaking(study: Study, pairs: Sequence[_Pair]) -> Markup:
             verb = 'fell behind' if is_behind else 'overtook'
             values = design.on(f'{design.label(before.place)} and {design.label(after.place)}')
             name = subject(design, after.group.index)
-            return say('{} {} the baseline between {}.', name, verb, values)
+            return say('{} {} the baseline between {}', name, verb, values)
     return Markup('')
 
 
@@ -191,7 +193,7 @@ def _elsewhere(study: Study, pairs: Sequence[_Pair], shown: Sequence[_Pair]) -> 
 def baseline_condition(study: Study) -> Answer | None:
     """Describe the changes from the baseline value to an end of the sweep.
 
-    Of many variants, it gives the best change, the worst change and the best result. If the
+    Of many variants, it gives the best and the worst of both the changes and the results. If the
     baseline lies inside the sweep, the second sentence describes the other end.
     """
     design, criterion = study.design, study.criterion
@@ -216,8 +218,9 @@ def baseline_condition(study: Study) -> Answer | None:
     for end in sorted({pair.place for pair in finite}):
         changes = [pair for pair in finite if pair.place == end]
         if len(changes) > _MAX_CHANGES:
-            leader = min(changes, key=lambda pair: criterion.key(criterion.mean(pair.group)))
-            changes = [pair for pair in changes if pair in (changes[0], leader, changes[-1])]
+            ranked = sorted(changes, key=lambda pair: criterion.key(criterion.mean(pair.group)))
+            extremes = changes[0], changes[-1], ranked[0], ranked[-1]
+            changes = [pair for pair in changes if pair in extremes]
         shown = changes if len(design.ends) == 1 else changes[:1]
         groups = [group for pair in shown for group in (pair.group, pair.baseline)]
         metric = 'it' if sentences else criterion.subject + after_budget(study, groups)

@@ -2,11 +2,12 @@
 
 from __future__ import annotations
 
+from collections.abc import Sequence
 from typing import Final, NamedTuple
 
 from markupsafe import Markup
 
-from analysis.report.phrases import say
+from analysis.report.phrases import say, shortlist
 from analysis.report.study import Study
 from analysis.report.summary.outcomes import Answer, after_budget, subject, untested, with_verb
 from analysis.significance import ALPHA, Evidence, paired_test
@@ -31,7 +32,7 @@ class _Limit(NamedTuple):
 
 
 def retention(study: Study, reference: int, end: int) -> Answer:
-    """Describe how far the most and the least robust variant retain 90 % of their accuracy."""
+    """Describe how far the variants retain 90 % of their accuracy, the least robust one last."""
     design, criterion = study.design, study.criterion
     variants = [v for v in range(len(design.variants)) if (v, reference) in design.cells]
     limits = [_limit(study, v, reference, end, ALPHA / len(variants)) for v in variants]
@@ -47,11 +48,31 @@ def retention(study: Study, reference: int, end: int) -> Answer:
         design.at(reference),
         _describe(study, best, reference, f'its {criterion.title}{budget}'),
     )
+    result += _intermediate_limits(study, others[:-1], reference)
     drawn = [test for limit in limits for test in limit.tests if test.contrast.drawn]
     if seeds := [test.contrast.seeds for test in drawn if test.too_few_seeds]:
         result += f'; {untested(min(seeds))}'
     other = _describe(study, others[-1], reference, 'it') + '.' if others else Markup('')
     return Answer(result + '.', other)
+
+
+def _intermediate_limits(study: Study, limits: Sequence[_Limit], reference: int) -> Markup:
+    """Return clauses such as `; B and C up to 4; D up to 2` for the variants that held at all."""
+    design = study.design
+    names: dict[str, list[Markup]] = {}
+    for limit in limits:
+        if limit.held != reference:
+            extent = _extent(limit, reference, design.label(limit.held))
+            names.setdefault(extent, []).append(subject(design, limit.variant))
+    clauses = [say('{} {}', shortlist(group, 3), extent) for extent, group in names.items()]
+    return Markup('').join(say('; {}', clause) for clause in clauses)
+
+
+def _extent(limit: _Limit, reference: int, value: str) -> str:
+    """Return `up to VALUE`, as a bound if the next value holds by its mean but not by its test."""
+    direction = 'up' if limit.held > reference else 'down'
+    is_bound = not limit.conclusive and limit.tests[-1].contrast.value >= 0
+    return f'{"at least " * is_bound}{direction} to {value}'
 
 
 def _describe(study: Study, limit: _Limit, reference: int, accuracy: str) -> Markup:
@@ -62,9 +83,8 @@ def _describe(study: Study, limit: _Limit, reference: int, accuracy: str) -> Mar
     at_end = f' ({criterion.format_mean(last)} at {design.label(end)})' if last else ''
     name = subject(design, limit.variant)
     if limit.broke is None or limit.held != reference:
-        direction = 'up' if end > reference else 'down'
-        claim = f'retained {share(RETAINED)} of {accuracy} {direction} to {design.at(limit.held)}'
-        return say('{} {}{}', name, claim, at_end)
+        extent = _extent(limit, reference, design.at(limit.held))
+        return say('{} retained {} of {} {}{}', name, share(RETAINED), accuracy, extent, at_end)
     group, where = design.cells.get((limit.variant, limit.broke)), design.where(limit.broke)
     if group is None:
         return say('{} was not run {}', name, where)

@@ -82,7 +82,7 @@ def test_one_crossing_by_chance_among_many_pairs_is_not_reported():
 def test_retained_accuracy_is_tested():
     values = np.array([[[0.80] * 5, [0.79, 0.78, 0.80, 0.79, 0.78], [0.9, 0.6, 0.8, 0.7, 0.75]]])
     text = text_of(values, by='final_accuracy', axis='size', reference=0)
-    assert 'retained 90 % of its final test accuracy up to a size of 1 ' in text
+    assert 'retained 90 % of its final test accuracy at least up to a size of 1 ' in text
     values[0, 1] = values[0, 2]
     assert 'may have lost' in text_of(values, by='final_accuracy', axis='size', reference=0)
 

@@ -220,7 +220,7 @@ def test_a_close_lead_is_flagged_wherever_it_is_close(make_study):
 
 
 def test_a_steady_but_slow_variant_does_not_hide_the_fastest(make_study):
-    results = sweep((2, 8), mesh=(1, 3), ring=(1, 2), star=(1, 9), tree=(5, 5))
+    results = sweep((2, 8), bus=(1, 4), mesh=(1, 3), ring=(1, 2), star=(1, 9), tree=(5, 5))
     study = make_study(results, vary=WORKERS, compare={'by': 'time_to_target', 'baseline': 2})
     assert named(study) == ['tree', 'ring', 'star']
 
@@ -232,10 +232,49 @@ def test_a_baseline_value_gives_the_changes_of_all_three_variants(make_study):
 
 
 def test_a_baseline_value_gives_the_best_and_the_worst_change(make_study):
-    results = sweep((2, 8), mesh=(1, 2), ring=(1, 3), star=(1, 4), tree=(2, 1))
+    results = sweep((2, 8), bus=(1, 2.5), mesh=(1, 2), ring=(1, 3), star=(1, 4), tree=(2, 1))
     study = make_study(results, vary=WORKERS, compare={'by': 'time_to_target', 'baseline': 2})
     assert named(study) == ['tree', 'star']
     assert re.search('fell from 2 s to 1 s.* rose from 1 s to 4 s', text_of(study))
+
+
+def test_a_baseline_value_gives_the_worst_result_of_many(make_study):
+    results = sweep((2, 8), bus=(5, 9), mesh=(1, 2), ring=(1, 3), star=(1, 4), tree=(2, 1))
+    study = make_study(results, vary=WORKERS, compare={'by': 'time_to_target', 'baseline': 2})
+    assert named(study) == ['tree', 'bus', 'star']
+
+
+@pytest.mark.parametrize(('variants', 'expected'), [('abcde', 'abcde'), ('abcdef', 'abf')])
+def test_up_to_four_rivals_of_a_baseline_are_all_named(make_study, variants, expected):
+    results = {name: times(factor) for factor, name in enumerate(variants, 1)}
+    study = make_study(results, compare={'by': 'time_to_target', 'baseline': 'a'})
+    assert named(study) == list(expected)
+
+
+def test_a_caveat_does_not_hide_that_the_baseline_was_overtaken(make_study):
+    results = sweep((2, 8), ring=(1, 1), tree=(3, 0.5), star=(None, None))
+    study = make_study(results, vary=WORKERS, compare={'by': 'time_to_target', 'baseline': 'ring'})
+    assert 'tree overtook the baseline between 2 and 8 workers. Star missed' in text_of(study)
+
+
+@pytest.mark.parametrize(('stopped', 'ending'), [(2.0, ', but was stopped after 2 s.'), (4.0, '.')])
+def test_a_miss_that_had_less_time_than_the_runner_up_gives_its_limit(make_study, stopped, ending):
+    study = make_study({'ring': FIVE, 'tree': times(3), 'star': NEVER}, stopped=stopped)
+    assert text_of(study).endswith(f'Star missed the target{ending}')
+
+
+def test_retained_accuracy_gives_the_limits_of_the_variants_in_between(make_study):
+    lines = {'mean': (0.9, 0.2, 0.1), 'krum': (0.9, 0.88, 0.4), 'median': (0.9, 0.89, 0.88)}
+    results = sweep((0, 1, 2), **lines)
+    study = make_study(results, by='final_accuracy', vary=BYZANTINE, compare={'baseline': 0})
+    assert 'up to 2 Byzantine nodes (0.880 at 2); krum up to 1. Mean lost' in text_of(study)
+
+
+@pytest.mark.parametrize(('last', 'is_bound'), [(0.47, True), (0.43, False)])
+def test_a_limit_is_a_bound_if_the_next_mean_still_holds(make_study, last, is_bound):
+    results = {('', 0): times(0.5), ('', 1): times(0.49), ('', 2): times(last, LUCK)}
+    study = make_study(results, by='final_accuracy', vary=BYZANTINE, compare={'baseline': 0})
+    assert f'accuracy {"at least " * is_bound}up to 1 Byzantine node' in text_of(study)
 
 
 def test_a_baseline_value_inside_a_sweep_is_compared_with_both_ends(make_study):
