@@ -21,6 +21,7 @@ from analysis.significance import adjust_p_values
 from analysis.statistics import SEEDS
 from analysis.verdict import Verdict, verdicts
 from analysis.what_if import Effect
+from simulator.results.metric_names import builtin_results
 from simulator.results.what_if import CHANGES
 
 NEGLIGIBLE: Final = 0.01
@@ -141,7 +142,10 @@ class _Analysis:
                 largest = max(groups, key=lambda group: self._gain(best[group]))
                 values = self._values(largest, best[largest])
                 results = say('in {} of {} cases, above all {}', count, len(self.effects), values)
-            clauses.append(say('{} {}', CHANGES[change].condition, results))
+            condition = CHANGES[change].condition
+            if change == 'double_bandwidth' and any(map(_is_limited_by_tcp, groups)):
+                condition += ' and a doubled TCP limit'
+            clauses.append(say('{} {}', condition, results))
         return series(clauses)
 
     def _largest_loss(self) -> Markup:
@@ -248,6 +252,11 @@ class _Analysis:
         size = 300.0, 40.0 + 22 * len(bars)
         title = self._name(group).striptags()
         return Panel(f'what-if-{number}', draw, size, title, variant=group.index)
+
+
+def _is_limited_by_tcp(group: Group) -> bool:
+    """Return whether TCP is slower than a machine's cards, so that faster ones do not suffice."""
+    return 'tcp_node_limit' in builtin_results(group.first.summary)
 
 
 def _new_winners(
