@@ -40,6 +40,12 @@ def main_causes(slower: Split, faster: Split | None = None) -> tuple[str, ...]:
         other = faster.seconds * faster.fractions[cause] if faster else 0.0
         return (slower.seconds * slower.fractions[cause] - other) / gap
 
+    def narrowest(cause: str) -> str:
+        """Return a part of *cause* whose removal alone closes the gap as well, or else *cause*."""
+        parts = (part for part in CAUSES[cause].includes if excess(part) >= _VISIBLE)
+        required = min(1.0, closed((cause,)))
+        return next((part for part in parts if closed((part,)) >= required), cause)
+
     visible = sorted((cause for cause in CAUSES if excess(cause) >= _VISIBLE), key=excess)[::-1]
     # A masked cause is not on the critical path. Narrow causes are tried before broad ones.
     hidden = sorted((c for c in CAUSES if c not in visible), key=lambda c: len(CAUSES[c].includes))
@@ -49,7 +55,7 @@ def main_causes(slower: Split, faster: Split | None = None) -> tuple[str, ...]:
         # a cause is not named for the effect of a larger one that it includes
         is_specific = all(excess(part) <= excess(cause) for part in CAUSES[cause].includes)
         if is_specific and closed((cause,)) >= _REQUIRED:
-            return (cause,)
+            return (narrowest(cause),)
     pairs = (pair for pair in combinations([*visible, *hidden], 2) if pair[0] in visible)
     return next((pair for pair in pairs if closed(pair) >= _REQUIRED_OF_PAIR), ())
 

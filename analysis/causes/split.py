@@ -176,12 +176,14 @@ class RunSplit:
 class Split(NamedTuple):
     """The rounds of a group: their mean number, their mean duration and its causes.
 
+    `rounds`, `seconds` per round and `total_seconds` are each a mean over the runs, as in a table.
     `traced` has the runs whose traces were read, each with its weight.
     """
 
     group: Group
     rounds: float
     seconds: float
+    total_seconds: float
     traced: Sequence[tuple[RunSplit, float]]
 
     @property
@@ -227,7 +229,7 @@ def split_rounds(group: Group, by: str = 'time_per_round') -> Split | None:
         # a run that stalled after its last round spent that time outside any critical path
         if not split.fractions or split.seconds < _COVERED * rounds[place] * seconds[place]:
             return None
-    return Split(group, fmean(rounds), fmean(seconds, rounds), traced)
+    return Split(group, fmean(rounds), fmean(seconds), fmean(np.multiply(rounds, seconds)), traced)
 
 
 def reaches_target(group: Group, by: str) -> bool:

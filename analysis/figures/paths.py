@@ -61,7 +61,7 @@ def cause_bars(ax: Axes, splits: Sequence[Split], *, to_target: bool) -> Axes:
         split.group: {CAUSES[key].color: part for key, part in split.fractions.items() if part}
         for split in splits
     }
-    durations = [split.seconds * (split.rounds if to_target else 1) for split in splits]
+    durations = [split.total_seconds if to_target else split.seconds for split in splits]
     _bars(ax, parts, {cause.color: cause.label for cause in CAUSES.values()}, durations, durations)
     name_rows(ax, [*map(_name_with_rounds, splits)] if to_target else _row_names([*parts]))
     measure(ax, 'x', 'seconds', 'time to the target' if to_target else 'time per round')

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Mapping, Sequence
-from math import degrees
+from math import degrees, isclose
 from statistics import fmean
 from typing import Final
 
@@ -19,6 +19,9 @@ from analysis.report.summary.outcomes import Comparison, leads
 from analysis.text import share
 
 _OFTEN: Final = 0.1  # fraction of the aggregations
+_MOSTLY: Final = 0.5  # fraction of the selected updates
+_NEAR: Final = 0.1  # relative difference from the best result
+_UPHILL: Final = 90.0  # degrees beyond which an aggregate works against the honest mean
 _WIDER: Final = 10.0  # degrees by which two angles must differ
 _NOTHING: Final = Markup('')
 
@@ -43,12 +46,25 @@ def attack_clause(criterion: Criterion, ranked: Sequence[Group], names: Sequence
         return _selections(ranked, named)
     if clause := _excess_attackers(best, worst, named):
         return clause
-    if _has(worst, 'byzantine_share'):
+    fractions = {
+        group: fmean(run.summary['byzantine_share'] for run in group.runs)
+        for group in ranked
+        if _has(group, 'byzantine_share')
+    }
+    fooled = {group for group, fraction in fractions.items() if fraction > _MOSTLY}
+    rival = next((fraction for group, fraction in fractions.items() if group is not worst), 0.0)
+    explains_worst = worst in fractions and (worst is best or fractions[worst] >= rival + _OFTEN)
+    # That a rule chose attackers qualifies a good result.
+    looks_robust = any(
+        group not in beaten or isclose(criterion.mean(group), criterion.mean(best), rel_tol=_NEAR)
+        for group in fooled
+    )
+    if explains_worst or looks_robust:
         return _selections(ranked, named)
-    # That a rule chose attackers qualifies its result, whatever its rank.
-    is_fooled = any((group.first.summary.get('byzantine_share') or 0) > 0.5 for group in ranked)
-    angles = _NOTHING if is_fooled else _angles(ranked, beaten, named)
-    return angles or _selections(ranked, named)
+    if clause := _angles(ranked, beaten, named):
+        return clause
+    explains_best = best in fractions and worst not in fractions
+    return _selections(ranked, named) if fooled or explains_best else _NOTHING
 
 
 def _has(group: Group, metric: str) -> bool:
@@ -132,7 +148,9 @@ def _angles(ranked: Sequence[Group], beaten: Sequence[Group], names: Names) -> M
     if beaten:
         leading = max(angle for group, angle in angles.items() if group not in beaten)
         smallest = min(angle for group, angle in angles.items() if group in beaten)
-        if angles[beaten[-1]] < leading + _WIDER or smallest < angles[ranked[0]] - _WIDER:
+        is_ordered = smallest >= angles[ranked[0]] - _WIDER
+        is_reversed = angles[beaten[-1]] > _UPHILL > leading
+        if angles[beaten[-1]] < leading + _WIDER or not (is_ordered or is_reversed):
             return _NOTHING
     parts = [say('{} degrees{}', round(angles[group]), names[group]) for group in shown]
     template = 'the aggregate deviated from the honest mean by an average of {}'

@@ -34,9 +34,12 @@ def cause_sentence(study: Study) -> Markup:
 
 
 def _attack(study: Study) -> Markup:
-    if not (groups := focus.attacked_groups(study)):
+    worst_cases, where = focus.worst_attacks(study)
+    if not (groups := worst_cases or focus.attacked_groups(study)):
         return _NOTHING
     scope, names = _name_groups(study, groups)
+    if worst_cases:
+        scope = _within(say('{}', where), say("under each variant's worst attack"))
     return _within(scope, attack_clause(study.criterion, study.named(groups), names))
 
 

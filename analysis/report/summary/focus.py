@@ -27,6 +27,7 @@ CLOSE: Final = 0.2
 """Relative difference up to which two results count as close."""
 
 _FAR: Final = 0.5  # relative difference from which a distant result replaces a close one
+_DWARFS: Final = 3  # ratio of two effects against a baseline, from which the larger is explained
 _MORE_WORK: Final = 1.25  # ratio from which the work within a time limit bears on a final score
 
 
@@ -64,6 +65,28 @@ def attacked_groups(study: Study) -> list[Group]:
     places = [*(condition_of(study, g) for g in stated), *ends, condition_of(study, attacked[-1])]
     cases = ([g for g in design.under(place) if byzantine(g.first)] for place in places)
     return next(filter(None, map(criterion.ranked, cases)))
+
+
+def worst_attacks(study: Study) -> tuple[list[Group], str]:
+    """Return each variant under its own worst attack, best first, and their common condition.
+
+    The list is empty unless the headline ranks several variants by their worst attack.
+    """
+    pooled = study.worst_case or study
+    if len(study.design.variants) < 2 or not (study.worst_case or study.design.worst):
+        return [], ''
+    attacked = study.criterion.ranked(g for g in study.design.groups if byzantine(g.first))
+    cells, where = study.compared, ''
+    if study.worst_case:
+        stated = [pair.behind for pair in _stated_pairs(pooled)]
+        candidates = [*stated, *reversed(pooled.criterion.ranked(pooled.groups))]
+        place = next((condition_of(pooled, g) for g in candidates if byzantine(g.first)), 0)
+        cells, where = pooled.design.under(place), pooled.design.where(place)
+    by_variant = (
+        [group for group in attacked if group.first in cell.runs]
+        for cell in pooled.criterion.ranked(cells)
+    )
+    return [groups[-1] for groups in by_variant if groups], where
 
 
 def explained_groups(study: Study) -> tuple[list[Group], str]:
@@ -131,7 +154,7 @@ def _stated_pairs(study: Study) -> list[Pair]:
 
 
 def _main_pair(study: Study) -> list[Pair]:
-    """Return the first pair of the headline, or a distant one if the first is close."""
+    """Return the first pair of the headline, unless another has much more to explain."""
     design, criterion = study.design, study.criterion
     if len(design.variants) == 1 and design.axis and design.reference is None:
         return _best_and_worst(criterion, design.groups)
@@ -139,9 +162,19 @@ def _main_pair(study: Study) -> list[Pair]:
         variant = criterion.ranked(design.groups)[0].index
         return _best_and_worst(criterion, [g for g in design.groups if g.index == variant])
     pairs = [p for p in _stated_pairs(study) if not any(has_no_mean(criterion, g) for g in p)]
+    pairs = [p for p in _decided(study, pairs) if effect_size(criterion, *p) > SAME] or pairs
+    if pairs and design.baseline is not None:
+        large = _DWARFS * effect_size(criterion, *pairs[0])
+        pairs = [pair for pair in pairs if effect_size(criterion, *pair) > large] or pairs
     if pairs and _is_close(criterion, pairs[0]):
         pairs = [p for p in pairs if not isclose(*map(criterion.mean, p), rel_tol=_FAR)] or pairs
     return pairs[:1]
+
+
+def _decided(study: Study, pairs: Sequence[Pair]) -> list[Pair]:
+    """Return those of *pairs* that the headline does not count as ties."""
+    decided = {(a.first, b.first) for a, b in leads(answer_of(study).comparisons)}
+    return [pair for pair in pairs if (pair.ahead.first, pair.behind.first) in decided]
 
 
 def _is_close(criterion: Criterion, pair: Pair) -> bool:
@@ -211,11 +244,9 @@ def _ahead_at_time_limit(study: Study) -> list[Pair]:
     criterion = study.criterion
     if not is_final_value(criterion) or not any(map(ran_out_of_time, study.groups)):
         return []
-    decided = {(a.first, b.first) for a, b in leads(answer_of(study).comparisons)}
     return [
         pair
-        for pair in _stated_pairs(study)
-        if (pair.ahead.first, pair.behind.first) in decided
-        and all(map(ran_out_of_time, pair))
+        for pair in _decided(study, _stated_pairs(study))
+        if all(map(ran_out_of_time, pair))
         and budget_ratios(*pair, minimum=_MORE_WORK).keys() & {'samples', 'time'} == {'samples'}
     ][:1]

@@ -130,7 +130,7 @@ def _gap_in_total(subject: str, splits: Sequence[Split], names: Sequence[Markup]
         return say('{}; {}, {} takes {}', clause, names[0], subject, _rounds(ahead, behind))
     more, fewer = count(format_count(behind.rounds), 'rounds'), format_count(ahead.rounds)
     clause = say('{} takes {} {}, versus {} {}', subject, more, names[1], fewer, names[0])
-    return clause + _remark_on_rounds(ahead, behind)
+    return clause + _remark_on_rounds(splits, names)
 
 
 def _missed_target(
@@ -149,17 +149,19 @@ def _missed_target(
         return say(template, _gap_per_round(splits, names), names[1], completed, seeds)
     template = 'the target was not reached in {} {}{}, but took {} {}'
     clause = say(template, completed, names[1], seeds, needed, names[0])
-    return clause + (_remark_on_rounds(ahead, behind) if work_ratio(ahead, behind) > 1 else '')
+    return clause + (_remark_on_rounds(splits, names) if work_ratio(ahead, behind) > 1 else '')
 
 
-def _remark_on_rounds(ahead: Split, behind: Split) -> str:
+def _remark_on_rounds(splits: Sequence[Split], names: Sequence[Markup]) -> str:
     """Compare the rounds, to end a clause that names the group with fewer of them last."""
+    ahead, behind = splits
     is_same_time = _are_equally_long(ahead, behind)
     durations = f'{_duration(ahead)} instead of {_duration(behind)}'
     if work_ratio(ahead, behind) > 1:
         time = 'about the same time' if is_same_time else durations
-        overhead = _spread_overhead(ahead, behind)
-        return f', where a round processes {_more_samples(ahead, behind)} in {time}{overhead}'
+        overhead = _spread_overhead(ahead, behind, names[1])
+        samples = _more_samples(ahead, behind)
+        return say(', where a round processes {} in {}{}', samples, time, overhead)
     if is_same_time:
         return ', and the rounds are about equally long'
     durations = f'{_duration(behind)} versus {_duration(ahead)}'
@@ -168,14 +170,18 @@ def _remark_on_rounds(ahead: Split, behind: Split) -> str:
     return f'; the rounds are also longer ({durations}), {_reason(behind, ahead)}'
 
 
-def _spread_overhead(large: Split, small: Split) -> str:
+def _spread_overhead(large: Split, small: Split, small_name: Markup) -> str:
     """Return a clause on the bottleneck that larger rounds spread over more samples, or ''."""
     if large.seconds / small.seconds > (1 - CLOSE) * work_ratio(large, small):
         return ''
     causes = main_causes(small)
     if len(causes) != 1 or causes[0] in with_included(['compute']):
         return ''
-    return f'; the bottleneck of the smaller rounds is {_describe(causes, small)}'
+    bottleneck = _describe(causes, small)
+    is_shared = bottleneck == _describe(main_causes(large), large)
+    return say(
+        '; {}, the bottleneck is {}', 'in both cases' if is_shared else small_name, bottleneck
+    )
 
 
 def _gap_per_round(splits: Sequence[Split], names: Sequence[Markup]) -> Markup:

@@ -7,6 +7,7 @@ import pytest
 
 import bosphorus
 from analysis.causes.attribution import CAUSES
+from analysis.causes.selection import main_causes
 from analysis.causes.split import split_rounds
 from analysis.causes.work import is_due_to_work
 from analysis.figures.style import ACTIVITY_COLOURS
@@ -48,7 +49,7 @@ def seconds(group, cause):
 def simulate(tmp_path):
     """Return a function that runs 8 workers and a server with changes, and returns the study."""
 
-    def run(bandwidth='100 Gb/s', latency='1 us', cluster=None, **changes):
+    def run(bandwidth='100 Gb/s', latency='1 us', cluster=None, *, what_if=False, **changes):
         scenario = {
             'stop': {'rounds': 4},
             'compare': {'by': 'time_per_round'},
@@ -61,7 +62,7 @@ def simulate(tmp_path):
             'learning': LEARNING,
             'training': 'parameter_server',
         }
-        results = bosphorus.run(scenario | changes, out=tmp_path, progress=False)
+        results = bosphorus.run(scenario | changes, out=tmp_path, progress=False, what_if=what_if)
         return Study.of(load(list(results.folders)))
 
     return run
@@ -143,7 +144,9 @@ def test_the_tcp_stack_is_named_if_a_faster_card_would_not_help(simulate, gbps, 
         },
         learning={'simulate_as': 'resnet50', 'batch_size': 8},
         training='ddp',
+        what_if=True,
     )
+    assert ('and a doubled TCP limit' in ' '.join(brief(study).text().split())) == is_limit
     limit = 'the network (TCP is modeled as at most 18 Gb/s per machine).'
     assert 'bandwidth' in sentence(study)
     assert sentence(study).endswith(limit) == is_limit
@@ -185,6 +188,36 @@ def test_a_distant_last_is_explained_in_place_of_a_close_second(simulate):
     variants = {f'{n} workers': server(sync={'backup': {'wait_for': n}}) for n in (6, 7)}
     study = simulate(cluster=slow_worker(10), variants=variants | {'all': {}})
     assert sentence(study).startswith('A round takes 10 ms with all')
+
+
+def test_a_small_gap_is_explained_in_place_of_a_tie(simulate):
+    variants = {'equal': {}} | {f'{f}x': {'cluster': slow_worker(f)} for f in (1.01, 1.5)}
+    assert sentence(simulate(variants=variants)).startswith('A round takes 1.51 ms with 1.5x')
+
+
+@pytest.mark.parametrize(('factor', 'explained'), [(2.5, 'fast'), (10, 'delayed')])
+def test_against_a_baseline_only_a_far_larger_effect_replaces_the_best(simulate, factor, explained):
+    variants = {
+        'plain': {},
+        'fast': {'cluster': {'device': {'step_time': '0.6 ms'}}},
+        'delayed': {'cluster': slow_worker(factor)},
+    }
+    study = simulate(variants=variants, compare={'by': 'time_per_round', 'baseline': 'plain'})
+    assert f'with {explained},' in sentence(study)
+
+
+def test_the_times_are_means_per_run_as_in_the_table(simulate):
+    study = simulate(
+        cluster={'stragglers': {'lognormal': {'sigma': 1}}},
+        stop={'rounds': 40, 'accuracy': 0.5},
+        compare={'by': 'time_to_target'},
+        vary={'seed': [1, 2, 3]},
+    )
+    table = totals(study.runs)
+    split = split_rounds(study.groups[0], 'time_to_target')
+    assert table['rounds'].nunique() > 1
+    assert split.seconds == pytest.approx((table['time_to_target'] / table['rounds']).mean())
+    assert split.total_seconds == pytest.approx(table['time_to_target'].mean())
 
 
 def test_a_slow_worker_that_differs_by_seed_has_no_number(simulate):
@@ -356,6 +389,45 @@ def test_under_attack_the_choices_of_a_rule_are_reported(simulate, attack, expec
     assert sentence(study).startswith(expected)
 
 
+@pytest.mark.filterwarnings('ignore')
+@pytest.mark.parametrize('counts', [[2], [1, 2]])
+def test_each_rule_is_described_under_its_own_worst_attack(simulate, counts):
+    """Krum rejects the sign flip that reverses the mean, but selects the zeros."""
+    study = simulate(
+        compare={'by': 'worst_accuracy'},
+        adversary={'workers': {'count': 2, 'attack': 'zero'}},
+        learning=LEARNING | {'batch_size': 8},
+        variants={'Krum': server(aggregation='krum'), 'mean': {}},
+        vary={
+            'adversary.workers.attack': ['zero', {'sign_flip': {'factor': 20}}],
+            'adversary.workers.count': counts,
+        },
+    )
+    assert "variant's worst attack, Krum chose an attacker in" in sentence(study)
+
+
+def test_a_loss_is_not_explained_by_a_flawless_selection(simulate):
+    """Krum loses because it uses one small batch, which its angle shows."""
+    study = simulate(
+        stop={'rounds': 10},
+        compare={'by': 'final_accuracy'},
+        adversary={'workers': {'count': 1, 'attack': 'gaussian'}},
+        learning=LEARNING | {'batch_size': 4},
+        variants={rule: server(aggregation=rule) for rule in ('krum', 'multi_krum')},
+    )
+    assert 'degrees with krum, versus' in sentence(study)
+
+
+def test_a_reversed_aggregate_is_reported_although_a_runner_up_deviates_less(simulate):
+    median = server(aggregation='median') | {'learning': {'optimizer': {'sgd': {'lr': 0.03}}}}
+    study = simulate(
+        compare={'by': 'final_loss'},
+        adversary={'workers': {'count': 1, 'attack': {'sign_flip': {'factor': 20}}}},
+        variants={'Krum': server(aggregation='krum'), 'median': median, 'mean': {}},
+    )
+    assert 'degrees with mean, versus' in sentence(study)
+
+
 def test_a_selection_of_several_updates_is_compared_with_the_inputs(simulate):
     """Both attackers are next to the honest mean, and so among the five selected updates."""
     study = simulate(
@@ -451,6 +523,7 @@ def test_random_delays_are_not_called_more_work_and_a_noisy_gap_is_passed_over(s
     )
     backup, ssp, _ = (split_rounds(group, 'time_to_target') for group in study.groups)
     assert not is_due_to_work(['compute'], ssp, backup)
+    assert main_causes(ssp, backup) == ('straggler',)
     assert 'with BSP, versus' in sentence(study)
     assert 'because of slow workers' in sentence(study)
 
@@ -469,7 +542,7 @@ def test_fewer_larger_rounds_name_the_overhead_that_they_save(simulate, latency,
         compare={'by': 'time_to_target'},
         vary={'training.parameter_server.local_steps': [1, 4]},
     )
-    assert sentence(study).endswith('of the smaller rounds is latency.') == is_named
+    assert sentence(study).endswith('; in both cases, the bottleneck is latency.') == is_named
 
 
 def test_a_larger_batch_spreads_the_overhead(simulate):
