@@ -83,7 +83,7 @@ def generate(seed, without=()):
     if 'more work' in without:
         for variant in variants.values():
             if 'fedavg' in variant['training']:
-                variant['training'] = {'fedavg': {'local_steps': 1}}
+                variant['training'] = {'fedavg': variant['training']['fedavg'] | {'local_steps': 1}}
     return {
         'stop': {'rounds': 10},
         'evaluate': {'every': '10 rounds'},
