@@ -328,12 +328,14 @@ def _all_succeeded(study: Study, _: Comparisons) -> Sentences:
 def _early_stop(study: Study, failed: Sequence[Group]) -> Markup:
     """Return a clause for a miss that was stopped at a lower cost than another variant needed."""
     criterion = study.criterion
-    if not criterion.by.endswith('_to_target'):
+    if criterion.target is None or not criterion.by.endswith('_to_target'):
         return Markup('')
+    final = Criterion(study.groups, criterion.target.figure)
     needed = max(filter(isfinite, map(criterion.mean, study.compared)), default=0.0)
     for group in failed:
         stops = [low for low, high in criterion.seed_bounds(group).values() if low < high == inf]
-        if stops and fmean(stops) < needed:
+        got_worse = final.better(final.before(group), final.mean(group))
+        if stops and fmean(stops) < needed and not got_worse:
             name = say(' {}', variant_name(study, group)) if len(failed) > 1 else ''
             return say(', but{} was stopped after {}', name, stopped_after(criterion, group))
     return Markup('')

@@ -7,7 +7,10 @@ import re
 import pytest
 from scipy import stats
 
+import bosphorus
+from analysis.load import load
 from analysis.report.render.page import brief
+from analysis.report.study import Study
 from analysis.report.summary.headline import answer_of, headline
 from analysis.report.tables.results import answers
 from analysis.totals import totals
@@ -261,6 +264,26 @@ def test_a_caveat_does_not_hide_that_the_baseline_was_overtaken(make_study):
 def test_a_miss_that_had_less_time_than_the_runner_up_gives_its_limit(make_study, stopped, ending):
     study = make_study({'ring': FIVE, 'tree': times(3), 'star': NEVER}, stopped=stopped)
     assert text_of(study).endswith(f'Star missed the target{ending}')
+
+
+@pytest.mark.parametrize(('attack', 'may_arrive'), [('none', True), ('sign_flip', False)])
+def test_an_early_stop_does_not_excuse_a_rising_loss(tmp_path, attack, may_arrive):
+    slow = {'cluster': {'link': {'latency': '1 s'}}}
+    short = {
+        'stop': {'rounds': 3},
+        'cluster': {'link': {'latency': '100 ms'}},
+        'adversary': {'workers': {'count': 3, 'attack': attack}},
+    }
+    scenario = {
+        'stop': {'rounds': 30, 'loss': 1.5},
+        'cluster': {'topology': {'star': {'workers': 4, 'servers': 1}}, 'transport': 'ideal'},
+        'learning': {'data': 'digits', 'model': 'mlp', 'optimizer': {'sgd': {'lr': 0.2}}},
+        'training': 'parameter_server',
+        'variants': {'fast': {}, 'slow': slow, 'short': short},
+    }
+    bosphorus.run(scenario, out=tmp_path, progress=False)
+    text = text_of(Study.of(load(tmp_path)))
+    assert f'Short missed the target{", but was stopped" if may_arrive else "."}' in text
 
 
 def test_retained_accuracy_gives_the_limits_of_the_variants_in_between(make_study):
