@@ -1,11 +1,15 @@
 """CPU time of a timing-only sweep of BERT-large from 8 to 1,024 GPUs."""
 
+import pytest
+
 from bosphorus import run
 from tests.benchmarks.timing import cpu_seconds
 
 GPUS = [8, 16, 32, 64, 128, 256, 512, 1024]
 TIMING_ONLY = {'simulate_as': 'bert_large', 'batch_size': 1}
 PROXY = {**TIMING_ONLY, 'data': 'digits', 'model': 'linear', 'optimizer': 'sgd'}
+
+pytestmark = pytest.mark.usefixtures('no_worker_threads', 'one_core')
 
 
 def sweep(folder, learning, counts):

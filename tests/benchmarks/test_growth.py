@@ -9,6 +9,8 @@ SMALL, LARGE = 128, 1024
 MARGIN = 2  # over the growth of the messages or of the arithmetic
 STRAGGLERS = {'lognormal': {'sigma': 0.1}}
 
+pytestmark = pytest.mark.usefixtures('no_worker_threads', 'one_core')
+
 
 def on_gpus(training, servers=0):
     return lambda workers: {
