@@ -25,13 +25,13 @@ class CopyFromPeer:
         neighbors: Neighbors,
         rounds: Rounds,
         transfer: StateTransfer,
-        seeds: Seeds,
+        seeds: Seeds | None = None,
     ):
         self._roster = roster
         self._neighbors = neighbors
         self._rounds = rounds
         self._transfer = transfer
-        self._seeds = seeds
+        self._seeds = seeds or Seeds(0)
 
     def recover(self, node: NodeState) -> None:
         """Choose a live peer and start sending its state to the restarted *node*."""
