@@ -174,8 +174,8 @@ class Cluster(Section):
     transport: Annotated[Choice, TRANSPORTS] | None = None
     """`tcp`, or `ideal` for the full link rate at any distance.
 
-    The default is `tcp` for `phones`, `wide_area` and `multi_site`. Elsewhere it is `ideal`, with a
-    warning if TCP would be much slower.
+    The default is `tcp` for `phones`, `wide_area`, `multi_site` and `latency_matrix`. Elsewhere it
+    is `ideal`, with a warning if TCP would be much slower.
     """
     device: Device = Device()
     """Compute speed and memory of every host, or the name of a preset such as A100."""

@@ -59,9 +59,9 @@ class Settings:
     local_growth : float
         Factor by which `local_steps` is multiplied each round.
     server_optimizer : optimizer
-        Outer optimizer that applies each aggregate, also in algorithms without a server. By default
-        a gradient is passed to the scenario's optimizer, and the model change from local steps is
-        added to the model directly.
+        Outer optimizer that applies each aggregate, also in algorithms without a server. Without
+        one, a gradient is passed to the scenario's optimizer, and the model change from local steps
+        is added to the model directly.
     algorithm : all-reduce
         All-reduce algorithm. On GPU nodes, `ddp` defaults to `auto`, as NCCL does, if the vectors
         are summed in transit. With `compression`, `hierarchical` compresses only between nodes.
