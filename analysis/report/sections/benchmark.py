@@ -42,7 +42,11 @@ def worst_case_table(study: WorstCase) -> Table:
         title: c.csv_parts or title for title, c in zip(head, design.conditions, strict=True)
     }
     csv_names = design.csv_names | csv_head
-    return Table(study.criterion.heading, 'rule', head, rows, note, protocol, csv_names)
+    bold = (
+        'significantly better than every unmarked rule in the column (paired t-tests; '
+        '5 % family-wise error rate)'
+    )
+    return Table(study.criterion.heading, 'rule', head, rows, note, protocol, csv_names, bold=bold)
 
 
 def _column(study: WorstCase, groups: list[Group], verdict: Verdict) -> dict[int, Cell]:
@@ -70,11 +74,6 @@ def _note(study: WorstCase, cells: list[Cell]) -> str:
         'One seed.' if seeds == '1' else f'Mean ± standard deviation over {seeds} seeds.',
         'Each cell names the attack with the lowest mean.',
     ]
-    if any(cell.best for cell in cells):
-        sentences.append(
-            'Bold: significantly better than every unmarked rule in the column (paired '
-            't-tests; 5 % family-wise error rate).'
-        )
     if any(cell.text.endswith(HIGHEST_MEAN) for cell in cells):
         untested = f'significance was not tested ({SEEDS} seeds are needed)'
         caveat = untested if counts[-1] < SEEDS else 'the lead is not significant'

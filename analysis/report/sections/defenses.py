@@ -36,9 +36,8 @@ def with_costs(table: Table, design: Design) -> Table:
             ' The compute time of a plug-in rule is included only if it declares its FLOP count.'
         )
     head = [*table.head, 'time per round', 'bytes per round']
-    before, mark, after = table.note.partition(' Bold: ')
     flat = table.flat and with_costs(table.flat, design)
-    return table._replace(head=head, rows=rows, note=f'{before} {note}{mark}{after}', flat=flat)
+    return table._replace(head=head, rows=rows, note=f'{table.note} {note}', flat=flat)
 
 
 def _bytes_per_round(run: Run) -> float:

@@ -115,7 +115,9 @@ class _Analysis:
             groups = [*dict.fromkeys([*self.criterion.ranked(groups), *groups])]
         rows = [self._row(group, changes) for group in groups]
         head = ['unchanged', *(CHANGES[change].label for change in changes)]
-        return Table('What if', 'variant', head, rows, self._note(), is_sweep=True)
+        return Table(
+            'What if', 'variant', head, rows, self._note(), is_sweep=True, bold='helps most'
+        )
 
     def _row(self, group: Group, changes: Sequence[str]) -> Row:
         effects = self.effects[group]
@@ -146,11 +148,8 @@ class _Analysis:
             for key, remark in CHANGES[change].remarks
             if key in builtin_results(before.first.summary)
         )
-        gains = [*map(self._gain, self.tests)]
-        if not all(gains):
+        if not all(map(self._gain, self.tests)):
             sentences.append(f'~: changed by under {100 * NEGLIGIBLE:g} %, or not significantly.')
-        if max(gains) > 0:
-            sentences.append('Bold: helps most.')
         return ' '.join(sentences)
 
     def describe(self) -> Markup:

@@ -65,10 +65,9 @@ def plain_text(sentence: str) -> str:
 
 def _text_table(table: Table) -> TextTable:
     """Convert a table to text. A grid is not sorted, so its bold cells get a star."""
-    rows = table.rows
-    note, _, bold = table.note.partition(' Bold: ')
-    if bold and table.is_sweep:
-        note += f' *: {bold}'
+    rows, note = table.rows, table.note
+    if table.has_bold and table.is_sweep:
+        note += f' *: {table.bold}.'
     is_rearranged = table.is_sweep and table.flat and len(table.flat.rows) != len(rows)
     if len(rows) > MAX_ROWS and not is_rearranged:
         note += f' {MAX_ROWS} of {len(rows)} rows are shown; the report has all.'

@@ -14,13 +14,11 @@ from simulator.results.measures import METRICS
 
 
 def caption(study: Study, table: Table, *, has_tie: bool) -> str:
-    """Return a few short sentences on how to read *table*."""
+    """Return a few short sentences on how to read *table*, ending with its own note."""
     sentences = [*_scope(study, table), _seeds(study, table)]
     if has_tie:
         sentences.append('Tie: not significant after correction.')
-    if any(cell.best for row in table.rows for cell in row.cells):
-        sentences.append(f'Bold: the winner{" of its column" * study.design.worst}.')
-    return ' '.join(sentences)
+    return ' '.join(filter(None, [*sentences, table.note]))
 
 
 def _scope(study: Study, table: Table) -> Iterator[str]:

@@ -106,6 +106,13 @@ def limit_column(criterion: Criterion, groups: Sequence[Group]) -> Columns:
     return {'limited by': [Cell(limit or '–') for limit in limits]} if any(limits) else {}
 
 
+def untraced_note(criterion: Criterion, groups: Sequence[Group]) -> str:
+    """Return a sentence on the columns that a study of time lacks above `MAX_TRACED` groups."""
+    if not criterion.measure.timing or len(groups) <= MAX_TRACED:
+        return ''
+    return f'Bottlenecks and time in faults are omitted for more than {MAX_TRACED} results.'
+
+
 def context_columns(criterion: Criterion, groups: Sequence[Group]) -> Columns:
     """Return the final score beside a cost, and time and traffic beside a score."""
     omitted = {

@@ -20,6 +20,7 @@ from analysis.report.tables.columns import (
     limit_column,
     pace_columns,
     subject_columns,
+    untraced_note,
 )
 from analysis.report.tables.differences import differing_defaults
 from analysis.report.tables.results import (
@@ -43,7 +44,8 @@ def main_table(study: Study) -> Table:
     flat, gaps = answers(study), versus(study)
     is_list = (study.compared or study.swept) and not study.design.grid
     table = _list(study, flat, gaps) if is_list else _grid(study, flat, gaps)
-    return table._replace(note=caption(study, table, has_tie=gaps.has_tie), flat=flat)
+    bold = 'the winner of its column' if study.design.worst else 'the winner'
+    return table._replace(note=caption(study, table, has_tie=gaps.has_tie), flat=flat, bold=bold)
 
 
 def distance_tables(study: Study) -> list[Table]:
@@ -88,7 +90,8 @@ def _list(study: Study, flat: Table, gaps: Versus) -> Table:
         Row(v, flat.rows[v].name, cells) if study.compared else Row(None, label(c), cells)
         for (v, c), *cells in zip(places, *columns.values(), strict=True)
     ]
-    return Table('', 'variant' if study.compared else first, [*columns], rows)
+    note = untraced_note(criterion, groups)
+    return Table('', 'variant' if study.compared else first, [*columns], rows, note)
 
 
 def _under_worst_attack(study: Study, variant: int) -> Group:
@@ -131,7 +134,8 @@ def _grid(study: Study, flat: Table, gaps: Versus) -> Table:
         # The lines are identified by their order, so the best result needs one for its distance.
         row[column] = row[column]._replace(below=[cell.text or gaps.rival for cell in below])
     rows = [row._replace(cells=own) for row, own in zip(flat.rows, cells, strict=True)]
-    table = flat._replace(rows=rows, is_sweep=True, below=[*lines])
+    note = untraced_note(study.criterion, groups)
+    table = flat._replace(rows=rows, note=note, is_sweep=True, below=[*lines])
     return _by_two_keys(study, grid, table) if (grid := study.design.grid) else table
 
 

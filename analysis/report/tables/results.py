@@ -133,7 +133,7 @@ class Table(NamedTuple):
     heading or a row's name to its name in a CSV file, if the two differ. If `is_sweep`, the
     columns are equally important. `below` names the further measurements in each cell. CSV files
     use the `flat` form, if there is one. Its `definitions` are the headings of the settings that
-    define the variants.
+    define the variants. `bold` says what a bold cell means.
     """
 
     title: str
@@ -147,11 +147,19 @@ class Table(NamedTuple):
     is_sweep: bool = False
     flat: Table | None = None
     below: Sequence[str] = ()
+    bold: str = ''
+
+    @property
+    def has_bold(self) -> bool:
+        """Whether a cell is bold, and `bold` explains it."""
+        return bool(self.bold) and any(cell.best for row in self.rows for cell in row.cells)
 
     @property
     def caption(self) -> str:
-        """The `note`, and the names of the measurements in each cell."""
-        return self.note + (f' After each value: {"; ".join(self.below)}.' if self.below else '')
+        """The `note`, the meaning of bold cells, and the names of the measurements in each cell."""
+        bold = f' Bold: {self.bold}.' if self.has_bold else ''
+        below = f' After each value: {"; ".join(self.below)}.' if self.below else ''
+        return self.note + bold + below
 
 
 Column = dict[int, Cell]

@@ -193,3 +193,20 @@ def test_two_causes_that_each_take_half_of_a_call_are_both_named(simulate):
     training = {'collective': {'algorithm': 'ring', 'bytes': '8.4 MB'}}
     table = main_table(simulate({'cluster': cluster, 'training': training}))
     assert [*column(table, 'limited by').values()] == ['bandwidth and latency']
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize('count', [24, 25])
+def test_a_table_that_omits_the_bottlenecks_says_so(simulate, count):
+    vary = {'cluster.link.latency': [f'{latency} ms' for latency in range(1, count + 1)]}
+    training = {'collective': {'algorithm': 'ring', 'bytes': '1 kB'}}
+    table = main_table(simulate({'cluster': CLUSTER, 'training': training, 'vary': vary}))
+    is_omitted = 'limited by' not in (*table.head, *table.below)
+    assert is_omitted == (count > 24)
+    assert ('omitted for more than 24 results' in table.caption) == is_omitted
+
+
+@pytest.mark.parametrize(('rival', 'has_winner'), [(SLOW, True), (SIMILAR, False)])
+def test_the_caption_explains_bold_cells_only_if_there_are_any(make_study, rival, has_winner):
+    caption = main_table(make_study({'a': FAST, 'b': rival})).caption
+    assert caption.endswith(' Bold: the winner.') == has_winner
