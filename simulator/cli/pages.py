@@ -149,7 +149,7 @@ def _under_local_steps(attack: AttackProperties) -> str:
 def _shared_option_rows(components: Iterable[list[Row]]) -> list[Row]:
     """Return the table rows of the options that several components have in common.
 
-    Required options are excluded, but not the required keys of an optional section.
+    Required options are excluded. The keys of a section are shared only together with it.
     If an option has several descriptions, the most common is used.
     """
     counts = Counter(row for rows in components for row in rows)
@@ -157,7 +157,9 @@ def _shared_option_rows(components: Iterable[list[Row]]) -> list[Row]:
     for row, count in counts.most_common():
         if count >= _MIN_SHARED and (row[2] != 'required' or '.' in row[0]):
             commonest.setdefault(row[0], row)
-    return sorted(commonest.values(), key=lambda row: row[0].strip('`'))
+    options = {name.strip('`') for name in commonest}
+    rows = [row for row in commonest.values() if row[0].strip('`').partition('.')[0] in options]
+    return sorted(rows, key=lambda row: row[0].strip('`'))
 
 
 def _link_repeated_options(

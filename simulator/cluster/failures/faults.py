@@ -203,7 +203,7 @@ def device_down(
         act(cluster, times, outage.begin, outage.end)
 
 
-@Properties(valid=check_times, example={'at': '50 us'})
+@Properties(valid=check_times, example={'nodes': [0], 'at': '50 us'})
 def partition(
     cluster: Cluster,
     seeds: Seeds,
