@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Mapping
-from math import degrees, isnan
+from math import degrees, inf, isnan
 from statistics import fmean
 from typing import Final
 
@@ -11,7 +11,7 @@ from markupsafe import Markup
 
 from analysis.groups import Group
 from analysis.measures import Criterion
-from analysis.metrics.robustness import configured_f, counted_inputs
+from analysis.metrics.robustness import byzantine, configured_f, counted_inputs
 from analysis.report.phrases import say
 from analysis.report.summary.outcomes import Comparison, leads, summary_mean
 from analysis.text import share
@@ -43,18 +43,26 @@ def explain_attack(criterion: Criterion, names: Mapping[Group, Markup]) -> list[
     if configured_f(worst.first) is not None and stands_out(exceeded, _OFTEN):
         often = listed({worst: f'{share(exceeded[worst])} of the aggregations'})
         clauses.append(say('the rule received more attackers than it tolerates in {}', often))
-    selected = {
-        g: part for g in (worst, best) if not isnan(part := summary_mean(g, 'byzantine_share'))
-    }
+    attacked = [group for group in (worst, best) if byzantine(group.first)]
+    selected = {g: part for g in attacked if not isnan(part := summary_mean(g, 'byzantine_share'))}
     is_fooled = max(selected.values(), default=0.0) > _MOSTLY  # this also qualifies a good result
-    if is_fooled or stands_out({best: 0.0, worst: 0.0} | selected, _OFTEN):
-        fractions = listed({group: share(part) for group, part in selected.items()})
-        clauses.append(say('of the selected updates, attackers sent {}', fractions))
+    # Without a rival's selection, the yardstick is a selection at random.
+    yardstick = {best: _input_fraction(worst), worst: 0.0}
+    if is_fooled or stands_out(yardstick | selected, _OFTEN):
+        texts = {group: share(part) for group, part in selected.items()}
+        texts[next(iter(texts))] += ' of the selected updates'
+        clauses.append(say('attackers sent {}', listed(texts)))
     angles = {group: degrees(summary_mean(group, 'aggregate_angle')) for group in (worst, best)}
     if stands_out(angles, _WIDER):
         sizes = listed({group: f'{angle:.0f}°' for group, angle in angles.items()})
         clauses.append(say('the aggregate deviated from the honest mean by {}', sizes))
     return clauses
+
+
+def _input_fraction(group: Group) -> float:
+    """Return the attackers' fraction of the rule's inputs, or 0 if the runs did not count them."""
+    counts = [counted_inputs(run) for run in group.runs]
+    return fmean(c.get('max_byzantine', 0) / (c.get('inputs_at_max') or inf) for c in counts)
 
 
 def _exceeded_fraction(group: Group) -> float:

@@ -7,6 +7,7 @@ from __future__ import annotations
 
 from collections.abc import Sequence
 from dataclasses import replace
+from math import isnan
 from typing import Final
 
 from markupsafe import Markup
@@ -29,6 +30,7 @@ from analysis.report.summary.outcomes import (
     largest_lead,
     leads,
     shared_condition,
+    summary_mean,
     variant_name,
     where_again,
 )
@@ -81,14 +83,19 @@ def _attack(study: Study, answer: Answer) -> list[Markup]:
     if answer.explained and not pooled.compared:
         named = largest_lead(criterion, answer.explained)[0].groups
     # A group that is pooled over attacks is measured under its worst.
-    attacked = criterion.ranked(group for group in study.design.groups if byzantine(group.first))
-    cells = {group: cell for group in named for cell in attacked if cell.first in group.runs}
-    if not cells:
+    measured = criterion.ranked(filter(_bears_on_attack, study.design.groups))
+    cells = {group: cell for group in named for cell in measured if cell.first in group.runs}
+    if not any(byzantine(cell.first) for cell in cells.values()):
         return []
     scope, names = _name_groups(pooled, [*cells])
     if study.worst_case or study.design.worst:
         scope = say("{} under each variant's worst attack", scope).strip()
     return _within(scope, explain_attack(criterion, dict(zip(cells.values(), names, strict=True))))
+
+
+def _bears_on_attack(group: Group) -> bool:
+    """Return whether a group is attacked, or shows how far its rule deviates without an attack."""
+    return bool(byzantine(group.first)) or not isnan(summary_mean(group, 'aggregate_angle'))
 
 
 def _time(study: Study, answer: Answer) -> list[Markup]:

@@ -391,7 +391,7 @@ def test_there_is_no_sentence_without_the_traces(simulate, record):
 @pytest.mark.parametrize(
     ('attack', 'expected'),
     [
-        ({'alie': {'z': 0.1}}, 'Of the selected updates, attackers sent 100 % with krum'),
+        ({'alie': {'z': 0.1}}, 'Attackers sent 100 % of the selected updates with krum'),
         ('gaussian', 'The aggregate deviated from the honest mean'),
     ],
 )
@@ -418,7 +418,7 @@ def test_each_rule_is_described_under_its_own_worst_attack(simulate, counts):
             'adversary.workers.count': counts,
         },
     )
-    assert re.search(r'worst attack, .*attackers sent \d+ % with Krum', sentence(study))
+    assert re.search(r'worst attack, .*attackers sent \d+ % of .* with Krum', sentence(study))
 
 
 @pytest.mark.filterwarnings('ignore')
@@ -463,7 +463,36 @@ def test_a_selection_of_several_updates_gives_the_fraction_of_attackers(simulate
         adversary={'workers': {'count': 2, 'attack': {'alie': {'z': 0.1}}}},
         **server(aggregation={'multi_krum': {'keep': 5}}),
     )
-    assert sentence(study) == ('Of the selected updates, attackers sent 40 %.')
+    assert sentence(study) == 'Attackers sent 40 % of the selected updates.'
+
+
+def test_a_selection_that_is_as_good_as_random_is_no_cause(simulate):
+    """The attacker sends 1 of 8 inputs and of 7 selected ones. The learning rate decides."""
+    slow = {'learning': {'optimizer': {'sgd': {'lr': 0.01}}}}
+    study = simulate(
+        compare={'by': 'final_loss'},
+        adversary={'workers': {'count': 1, 'attack': {'alie': {'z': 0.1}}}},
+        variants={'Multi-Krum': server(aggregation={'multi_krum': {'keep': 7}}) | slow, 'mean': {}},
+    )
+    assert cell(study, 'Multi-Krum', 'attackers selected') == '14 %'
+    assert 'selected' not in sentence(study)
+
+
+@pytest.mark.filterwarnings('ignore')
+@pytest.mark.parametrize(
+    ('count', 'expected'),
+    [(3, ''), (5, r'.* by 1\d\d° at 5 Byzantine nodes, versus \d\d° at 0 .*')],
+)
+def test_an_angle_under_attack_is_compared_with_the_angle_without_it(simulate, count, expected):
+    """The median of honest updates already deviates. A majority of attackers reverses it."""
+    study = simulate(
+        compare={'by': 'final_loss'},
+        adversary={'workers': {'count': 0, 'attack': {'sign_flip': {'factor': 20}}}},
+        learning=LEARNING | {'batch_size': 4},
+        vary={'adversary.workers.count': [0, count]},
+        **server(aggregation='median'),
+    )
+    assert re.fullmatch(expected, sentence(study))
 
 
 def test_a_rule_that_selects_nothing_is_described_by_its_angle(simulate):
@@ -505,7 +534,7 @@ def test_an_attack_is_not_said_to_choose(simulate):
     } | {'no attack': {}}
     study = simulate(compare={'by': 'final_loss'}, variants=variants, **server(aggregation='krum'))
     assert headline(study)[0].startswith('Training with')
-    assert '100 % with ALIE' in sentence(study)
+    assert '100 % of the selected updates with ALIE' in sentence(study)
 
 
 @pytest.mark.parametrize(
