@@ -38,10 +38,13 @@ class Grid:
     def regions(self, places: Collection[int]) -> list[str]:
         """Describe the given combinations as a few rectangles, the largest first."""
         cells = {cell for cell, place in self.places.items() if place in places}
-        return [
-            ' and '.join(filter(None, map(_describe, (self.rows, self.columns), sides)))
-            for sides in _cover(cells)
-        ]
+        return [self._region(rows, columns) for rows, columns in _cover(cells)]
+
+    def _region(self, rows: Sequence[int], columns: Sequence[int]) -> str:
+        """Describe a rectangle. A comma keeps `a or b, and c` from meaning `a, or b and c`."""
+        sides = _describe(self.rows, rows), _describe(self.columns, columns)
+        has_alternatives = len(rows) > 1 and not _is_range(self.rows, rows)
+        return (', and ' if has_alternatives else ' and ').join(filter(None, sides))
 
 
 def build_grid(combinations: Sequence[Sequence[Level]]) -> Grid | None:
@@ -88,12 +91,16 @@ def _rectangles(cells: set[tuple[int, int]]) -> Iterator[tuple[list[int], list[i
         yield [row for row in by_row if by_row[row] >= columns], sorted(columns)
 
 
+def _is_range(levels: Sequence[Level], indices: Sequence[int]) -> bool:
+    return _is_numeric(levels) and indices[-1] - indices[0] + 1 == len(indices) > 2
+
+
 def _describe(levels: Sequence[Level], indices: Sequence[int]) -> str:
     """Describe some values of a key, as in `batch size 4 to 64`. All of them need no words."""
     if len(indices) == len(levels):
         return ''
     phrases = [levels[index].phrase for index in indices]
-    if _is_numeric(levels) and indices[-1] - indices[0] + 1 == len(indices) > 2:
+    if _is_range(levels, indices):
         return _join_phrases([phrases[0], phrases[-1]], 'to')
     return _join_phrases(phrases, 'or')
 

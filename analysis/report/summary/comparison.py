@@ -148,15 +148,16 @@ def _is_untested(pair: _Pair) -> bool:
     return pair.test.too_few_seeds and not (pair.test.limit or pair.test.contrast.equal)
 
 
-def _with_variant(study: Study, pair: _Pair) -> Markup:
+def _with_variant(study: Study, pair: _Pair, *, is_same: bool = False) -> Markup:
     """Name a variant, and mark its difference from the baseline if a test did not establish it."""
     name = study.design.variants[pair.group.index]
-    note = '' if pair.test.contrast.equal or _is_untested(pair) else caveat([pair.test])
+    note = '' if is_same or pair.test.contrast.equal or _is_untested(pair) else caveat([pair.test])
     return say(' with {}{}', bold(name), note) if name else say('{}', note)
 
 
 def _change(study: Study, pair: _Pair) -> Markup:
     start, end = map(study.criterion.format_mean, (pair.baseline, pair.group))
+    if start == end:
+        return f'stayed at {start}' + _with_variant(study, pair, is_same=True)
     verb = change_verb(study.criterion, pair.baseline, pair.group, pair.test)
-    change = f'stayed at {start}' if start == end else f'{verb} from {start} to {end}'
-    return change + _with_variant(study, pair)
+    return f'{verb} from {start} to {end}' + _with_variant(study, pair)

@@ -139,7 +139,7 @@ def test_a_grid_has_one_unit_and_names_the_region_of_each_winner(simulate):
     study = simulate(
         variants={'ring': {}, 'server': SERVER}, vary=vary, compare={'by': 'time_per_round'}
     )
-    region = 'with bandwidth 1 Mb/s or 100 Mb/s and latency 10 us'
+    region = 'with bandwidth 1 Mb/s or 100 Mb/s, and latency 10 us'
     assert f'Ring had the shortest rounds {region}, and server everywhere else' in text_of(study)
     table = brief(study).table
     assert [cell.text.split()[-1] for row in table.rows for cell in row.cells] == ['ms'] * 18
