@@ -13,7 +13,7 @@ ROWS, COLUMNS = ([Level(f'{key} {n}', f'{key} {n}', n) for n in range(4)] for ke
     ('places', 'regions'),
     [
         ([4, 5, 6, 7], ['x 1']),
-        ([0, 4, 12], ['x 0, 1 or 3 and y 0']),
+        ([0, 4, 12], ['x 0, 1 or 3, and y 0']),
         ([0, 1, 4, 8], ['x 0 to 2 and y 0', 'x 0 and y 1']),
         ([0, 1, 2, 3, 7, 11, 15], ['x 0', 'y 3']),
     ],

@@ -84,6 +84,7 @@ def _attack(study: Study, answer: Answer) -> list[Markup]:
         named = largest_lead(criterion, answer.explained)[0].groups
     # A group that is pooled over attacks is measured under its worst.
     measured = criterion.ranked(filter(_bears_on_attack, study.design.groups))
+    measured.sort(key=lambda cell: bool(byzantine(cell.first)))  # an attacked cell takes precedence
     cells = {group: cell for group in named for cell in measured if cell.first in group.runs}
     if not any(byzantine(cell.first) for cell in cells.values()):
         return []
