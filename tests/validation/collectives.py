@@ -50,7 +50,7 @@ CASES = {
     'gloo_all_reduce': Case('gloo all-reduce', 'ring'),
     'gloo_all_gather': Case('gloo all-gather', 'all_gather'),
     'ring': Case('ring', 'ring'),
-    'alltoall_full': Case('all-to-all', 'all_to_all'),
+    'alltoall_full': Case('all-to-all', 'all_to_all_reduce'),
     'butterfly': Case('butterfly', 'butterfly'),
     'tree': Case('binomial tree', 'tree', both_ways=False),
     'masterworker': Case('master-worker', 'master_worker', both_ways=False),
