@@ -235,33 +235,35 @@ def _predictions(scenario: Scenario, experiment: Experiment) -> dict[str, Any]:
 def _note_setup(folder: Path, scenario: Scenario, experiment: Experiment) -> None:
     """Record in the manifest what is known before the simulation starts."""
     learning, training = experiment.scoreboard.learning, scenario.training
+    notes: dict[str, Any] = {}
     if learning is not None and not scenario.timing_only:
-        _note_initial_checkpoint(folder, scenario, learning)
-        _note_data_and_model(folder, learning)
-    _note_profile(folder, scenario, experiment.scale.large)
-    _note_adversary(folder, scenario, experiment)
+        notes |= _checkpoint_notes(scenario, learning) | _data_and_model_notes(learning)
+    notes |= _profile_notes(scenario, experiment.scale.large)
+    notes |= _adversary_notes(scenario, experiment)
     if uncounted := uncounted_costs(training):
-        note(folder, uncounted_costs=uncounted)
+        notes['uncounted_costs'] = uncounted
     if training.is_plugin and (metric := training.properties.compared_by):
-        note(folder, compared_by={training.key: metric})  # reports know the built-ins
+        notes['compared_by'] = {training.key: metric}  # reports know the built-ins
+    if notes:
+        note(folder, **notes)
 
 
-def _note_data_and_model(folder: Path, learning: Learning) -> None:
-    """Record the digests of the dataset and a description of the model in the manifest."""
+def _data_and_model_notes(learning: Learning) -> dict[str, Any]:
+    """Return the digests of the dataset and a description of the model."""
     data = learning.data
-    note(
-        folder,
-        data={data.name: data.sha256},
-        test_data=data.test_digests,
-        commonest=data.commonest,
-        model=account(learning.model),
-    )
+    notes: dict[str, Any] = {
+        'data': {data.name: data.sha256},
+        'test_data': data.test_digests,
+        'commonest': data.commonest,
+        'model': account(learning.model),
+    }
     if data.task.steps and (vocabulary := data.vocabulary_digest):
-        note(folder, vocabulary=vocabulary)
+        notes['vocabulary'] = vocabulary
+    return notes
 
 
-def _note_adversary(folder: Path, scenario: Scenario, experiment: Experiment) -> None:
-    """Record the Byzantine nodes, the rule's guarantees and the definitions in the manifest."""
+def _adversary_notes(scenario: Scenario, experiment: Experiment) -> dict[str, Any]:
+    """Return the Byzantine nodes, the rule's guarantees and the components' definitions."""
     notes: dict[str, Any] = {}
     attacks = [party.attacks for party in experiment.adversary.by_role.values() if party.devices]
     for choice in selected_components([scenario.training, attacks]):
@@ -271,24 +273,24 @@ def _note_adversary(folder: Path, scenario: Scenario, experiment: Experiment) ->
         notes['byzantine'] = byzantine
     if promises := scenario.training.properties.promises:
         notes['promises'] = promises(experiment.info, **scenario.training.options)
-    if notes:
-        note(folder, **notes)
+    return notes
 
 
-def _note_initial_checkpoint(folder: Path, scenario: Scenario, learning: Learning) -> None:
-    """Record in the manifest which checkpoint, and which of its layers, initialized the model."""
+def _checkpoint_notes(scenario: Scenario, learning: Learning) -> dict[str, Any]:
+    """Return which checkpoint, and which of its layers, initialized the model."""
     section = scenario.learning
-    if section is not None and section.start is not None:
-        file = find_model_file(Path(section.start), scenario.seed)
-        digest = file_digest(file).hex()
-        note(folder, start={'file': file.name, 'sha256': digest, 'layers': learning.taken})
+    if section is None or section.start is None:
+        return {}
+    file = find_model_file(Path(section.start), scenario.seed)
+    digest = file_digest(file).hex()
+    return {'start': {'file': file.name, 'sha256': digest, 'layers': learning.taken}}
 
 
-def _note_profile(folder: Path, scenario: Scenario, large: Profile | None) -> None:
-    """Record the model selected by `learning.simulate_as` in the manifest."""
+def _profile_notes(scenario: Scenario, large: Profile | None) -> dict[str, Any]:
+    """Return a description of the model that `learning.simulate_as` selects."""
     section = scenario.learning
     if large is None or not large.layers or section is None or section.simulate_as is None:
-        return
+        return {}
     entry = section.simulate_as.entry
     description = {
         'name': entry.name,
@@ -298,4 +300,4 @@ def _note_profile(folder: Path, scenario: Scenario, large: Profile | None) -> No
         'precision': large.precision,
         'sources': list(entry.doc.references),
     }
-    note(folder, stands_for=description)
+    return {'stands_for': description}
