@@ -31,6 +31,8 @@ class _Loaded(NamedTuple):
 
     Attributes
     ----------
+    size : int
+        The estimated memory usage, in bytes.
     entry : Entry
         The loader. A plug-in gets a new entry each time it is installed.
     files : Digests
@@ -43,6 +45,7 @@ class _Loaded(NamedTuple):
 
     dataset: Dataset
     warnings: list[str]
+    size: int
     entry: Entry
     files: Digests
     lookups: list[Lookup]
@@ -79,7 +82,7 @@ def load_dataset(choice: Choice, seed: int) -> Dataset:
         with collect_warnings() as warnings, recorded_lookups() as lookups:
             dataset = choice(rng)
         used = generators.used() if choice.is_plugin else set()
-        loaded = _Loaded(dataset, warnings, choice.entry, files, lookups, used)
+        loaded = _Loaded(dataset, warnings, _size(dataset), choice.entry, files, lookups, used)
         key = choice, None if _state(rng) == before else seed
         # A file may have changed while it was being read.
         is_cacheable = loaded.is_current(choice, content_digests(_named_files(choice)))
@@ -88,7 +91,7 @@ def load_dataset(choice: Choice, seed: int) -> Dataset:
         warn(message)
     if is_cacheable:
         _cache[key] = loaded
-    while len(_cache) > 1 and sum(_size(item.dataset) for item in _cache.values()) > CACHE_BYTES:
+    while len(_cache) > 1 and sum(item.size for item in _cache.values()) > CACHE_BYTES:
         del _cache[next(iter(_cache))]
     return loaded.dataset
 
