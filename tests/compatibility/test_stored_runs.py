@@ -44,6 +44,7 @@ from tests.compatibility.conftest import (
     stored_studies,
 )
 from tests.compatibility.corrections import ADVICE, has_new_default, is_corrected
+from tests.recorded_warnings import recorded_warnings
 
 ROUNDING_ERRORS = {
     'plugin_properties': {'aggregate_distance', 'aggregate_angle'},
@@ -61,6 +62,12 @@ AMPLIFIED_ROUNDING = {
 The gradient of a bias before batch normalization is a rounding error, which Adam scales to a full
 step. That shifts the running mean, but not the training loss, which is compared everywhere.
 """
+NEW_WARNINGS = {
+    ('342a059d', 'fedavg'): {'small_rounds', 'empty_rounds'},
+    ('342a059d', 'worst_case_search'): {'ineffective_attack'},
+    (FORMAT3_RELEASE, 'tcp'): {'no_effect'},
+}
+"""By release and scenario, the kinds of warnings that a rerun may add to the stored ones."""
 NOT_RESULTS = {'wall_seconds', 'messages_per_wall_second'}
 """The summary keys that measure the simulator itself."""
 
@@ -280,11 +287,15 @@ def assert_same_results(run, again, keys=None):
     assert not changed, f'{run.name}/{run.variant} changed: {changed}. {ADVICE}'
 
 
-@pytest.mark.filterwarnings('ignore:Some rounds received too few updates')
 def test_every_finished_run_reruns_with_the_same_results(later_release, tmp_path):
     for run in load([later_release / 'runs', later_release / 'outputs' / 'runs' / 'lasa']).runs:
         if run.finished and run.name not in TORCH_RUNS:
-            assert_same_results(run, assert_rerun_matches(run, tmp_path / run.id))
+            with recorded_warnings() as caught:
+                again = assert_rerun_matches(run, tmp_path / run.id)
+            assert_same_results(run, again)
+            kinds = {getattr(warning.message, 'kind', warning.category) for warning in caught}
+            new_kinds = kinds - set(run.summary.get('warning_kinds', ()))
+            assert new_kinds <= NEW_WARNINGS.get((later_release.name, run.name), set()), run.name
 
 
 @pytest.mark.torch
