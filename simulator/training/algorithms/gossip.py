@@ -21,12 +21,17 @@ from simulator.training.declaration.algorithm import choose_programs
 from simulator.training.diagnosis.finished_run import FinishedRun
 from simulator.training.gossip import checks
 from simulator.training.gossip.waiting import warn_of_late_peers
-from simulator.training.gossip.weight_checks import warn_of_sample_weights, weights_of
+from simulator.training.gossip.weight_checks import (
+    warn_of_later_periods,
+    warn_of_sample_weights,
+    weights_of,
+)
 from simulator.training.runtime import Programs
 
 
 def _diagnose(run: FinishedRun, /, **options: Any) -> None:
     warn_of_late_peers(run)
+    warn_of_later_periods(run, **options)
     warn_of_sample_weights(run, **options)
 
 

@@ -13,6 +13,7 @@ from tests.simulator.training.gossip.test_weights import assert_mixes_with, aver
 pytestmark = pytest.mark.slow
 
 LAZY_CYCLE = 0.7 * np.eye(4) + 0.3 * np.roll(np.eye(4), 1, axis=1)
+FAVORING = 0.5 * np.eye(4) + 0.5 * np.eye(4)[[0] * 4]
 PAIRS = [np.kron(np.eye(2), [[0.8, 0.2], [0.2, 0.8]]), np.kron([[0.6, 0.4], [0.4, 0.6]], np.eye(2))]
 
 
@@ -31,9 +32,9 @@ def returning(*matrices):
 def gossip(tmp_path):
     """Return a function that runs average consensus, and returns its totals and warnings."""
 
-    def run(**options):
+    def run(stop=None, **options):
         scenario = {
-            'stop': {'rounds': 4},
+            'stop': stop or {'rounds': 4},
             'cluster': {'topology': {'star': {'workers': 4}}},
             'learning': {'data': 'iris', 'model': 'linear', 'optimizer': {'sgd': {'lr': 0}}},
             'training': {'gossip': {'start': 'own', **options}},
@@ -79,10 +80,34 @@ def test_a_matrix_that_cannot_be_used_is_rejected(gossip, options, error):
 
 
 def test_a_run_warns_of_matrices_that_favor_a_peer_or_never_connect(gossip):
-    favoring = 0.5 * np.eye(4) + 0.5 * np.eye(4)[[0] * 4]
-    _, text = gossip(overlay=returning(*PAIRS, favoring), redraw_every=1)
-    assert 'Column 0 of the mixing matrix sums to 2.5' in text
+    _, text = gossip(overlay=returning(*PAIRS, FAVORING), redraw_every=1)
+    assert text.count('Column 0 of the mixing matrix sums to 2.5') == 1
     _, text = gossip(overlay=returning(PAIRS[0]), redraw_every=1)
+    assert 'peers 0 and 2 do not both reach each other' in text
+
+
+@pytest.mark.parametrize(
+    ('protocol', 'early', 'late', 'warning'),
+    [
+        ('dpsgd', LAZY_CYCLE, FAVORING, 'Column 0 of the mixing matrix sums to 2.5'),
+        ('dpsgd', nx.cycle_graph(4), nx.DiGraph([(0, 1), (0, 2), (0, 3)]), 'sums to 2.5'),
+        (
+            'pairwise',
+            nx.cycle_graph(4),
+            nx.cycle_graph(4, nx.DiGraph),
+            'one-way edges in period 40',
+        ),
+    ],
+)
+def test_a_late_period_warns_only_if_the_run_reaches_it(gossip, protocol, early, late, warning):
+    overlay = returning(*[early] * 40, late)
+    for rounds, count in [(40, 0), (41, 1)]:
+        _, text = gossip({'rounds': rounds}, protocol=protocol, overlay=overlay, redraw_every=1)
+        assert text.count(warning) == count
+
+
+def test_matrices_that_never_connect_warn_under_a_time_limit(gossip):
+    _, text = gossip({'time': '5 ms'}, overlay=returning(PAIRS[0]), redraw_every=1)
     assert 'peers 0 and 2 do not both reach each other' in text
 
 
