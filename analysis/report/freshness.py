@@ -46,7 +46,16 @@ def input_digest(folders: Sequence[Path], missing: Sequence[str], out: Path) -> 
 
 def has_state(out: Path, page: str, state: str) -> bool:
     """Return whether *page*, read from *out*, is a complete report with this input digest."""
-    return f'name="state" content="{state}"' in page[:2000] and answer_file(out).exists()
+    return _state_attributes(state) in page[:2000] and answer_file(out).exists()
+
+
+def without_state(page: str, state: str) -> str:
+    """Return an HTML report without its input digest, so that it counts as outdated."""
+    return page.replace(_state_attributes(state), _state_attributes(''), 1)
+
+
+def _state_attributes(state: str) -> str:
+    return f'name="state" content="{state}"'
 
 
 def read_page(path: Path) -> str:

@@ -23,7 +23,7 @@ from analysis.groups import Group
 from analysis.player import STAGES, can_be_watched
 from analysis.player import write as write_player
 from analysis.report.figures.panels import Figure, Mark, Panel, Pictures, color_of
-from analysis.report.freshness import answer_file
+from analysis.report.freshness import answer_file, without_state
 from analysis.report.render.page import Content, extension, frames, render
 from analysis.report.render.template import template
 from analysis.text import wrap_label
@@ -96,9 +96,6 @@ def save(report: Content, out: Path, form: str, *, state: str = '', before: str 
     pictures = Pictures(before)
     data = frames(report)
     answer_file(out).unlink(missing_ok=True)  # written last, so it marks a complete report
-    locked = _save_data(folder, data)
-    if locked:
-        state = ''  # so that the same command writes the report again
     if form == 'pdf':
         from analysis.report.render.pdf import write_pdf
 
@@ -108,8 +105,10 @@ def save(report: Content, out: Path, form: str, *, state: str = '', before: str 
         finished = [group for group in report.study.examples if group.first.finished]
         played = form == 'html' and _save_player(finished, folder / 'watch.html')
         text = render(report, form, out, picture=pictures, state=state, played=played)
-        with replacing(out) as temporary:
-            temporary.write_text(text, encoding='utf-8', newline='\n')
+        _save_page(out, text)
+    locked = _save_data(folder, data)  # after the page, so that a failure keeps the old figures
+    if locked and form == 'html':
+        _save_page(out, without_state(text, state))  # so that the same command writes it again
     table = folder / 'table.tex'
     table.unlink(missing_ok=True)
     if report.study.exports_table:
@@ -130,7 +129,9 @@ def save(report: Content, out: Path, form: str, *, state: str = '', before: str 
     answer_file(out).write_text(json.dumps(answer, indent=2, ensure_ascii=False), encoding='utf-8')
     if form != 'html':
         for figure, subplot in _panels(report):
-            _save_panel(figure, subplot, folder, as_svg=form == 'md')
+            file = folder / f'{subplot.key}.{"svg" if form == "md" else "pdf"}'
+            if file not in locked:
+                _save_panel(figure, subplot, file)
 
 
 def warm_up() -> None:
@@ -143,14 +144,18 @@ def warm_up() -> None:
         inline(panel()[0], '', '')
 
 
-def _save_panel(figure: Figure, subplot: Panel, folder: Path, *, as_svg: bool) -> None:
-    """Write a panel with its title and legend to an SVG or PDF file in *folder*."""
-    if as_svg:
-        picture = standalone_svg(figure, subplot)
-        (folder / f'{subplot.key}.svg').write_text(picture, encoding='utf-8', newline='\n')
+def _save_page(out: Path, text: str) -> None:
+    with replacing(out) as temporary:
+        temporary.write_text(text, encoding='utf-8', newline='\n')
+
+
+def _save_panel(figure: Figure, subplot: Panel, file: Path) -> None:
+    """Write a panel with its title and legend to an SVG or PDF file."""
+    if file.suffix == '.svg':
+        file.write_text(standalone_svg(figure, subplot), encoding='utf-8', newline='\n')
     else:
         with use_report_style():
-            save_pdf(standalone(figure, subplot), folder / f'{subplot.key}.pdf')
+            save_pdf(standalone(figure, subplot), file)
 
 
 def _save_player(groups: Sequence[Group], path: Path) -> bool:

@@ -6,7 +6,7 @@ import shutil
 import sqlite3
 import subprocess
 import sys
-from contextlib import closing
+from contextlib import closing, contextmanager
 from pathlib import Path, PureWindowsPath
 
 import pytest
@@ -85,25 +85,47 @@ def test_redirected_output_is_utf8_under_a_legacy_code_page(command):
         assert json.loads(process.stdout)
 
 
-@pytest.mark.slow
-@pytest.mark.usefixtures('no_figures')
-@pytest.mark.parametrize('name', ['summary.csv', 'report-data/runs.csv'])
-def test_the_report_is_written_although_a_table_is_open(name, monkeypatch):
-    table = Path('runs/study', name)
-    table.parent.mkdir(parents=True)
-    table.write_text('old')
-
+@contextmanager
+def locked(file):
     def unless_locked(operation):
         def attempt(*paths, **options):
-            if table in paths:
+            if file in paths:
                 raise PermissionError(13, 'Access is denied')
             return operation(*paths, **options)
 
         return attempt
 
-    with monkeypatch.context() as patch:
+    with pytest.MonkeyPatch.context() as patch:
         for method in ('replace', 'unlink', 'write_text'):
             patch.setattr(Path, method, unless_locked(getattr(Path, method)))
+        yield
+
+
+@pytest.mark.slow
+def test_an_open_report_or_figure_loses_no_figures():
+    bosphorus.run('study.yaml')
+    command = ['report', 'runs/study', '--out', 'paper.tex']
+    assert CliRunner().invoke(main, command).exit_code == 0
+    first, *others = Path('paper-data').glob('*.pdf')
+    first.write_text('old')
+    for file, exit_code in [(Path('paper.tex'), 2), (first, 0)]:
+        with locked(file):
+            result = CliRunner().invoke(main, command)
+        assert result.exit_code == exit_code, result.output
+        assert 'Close it' in result.output
+        assert first.read_bytes() == b'old'
+        assert set(Path('paper-data').glob('*.pdf')) == {first, *others}
+
+
+@pytest.mark.slow
+@pytest.mark.usefixtures('no_figures')
+@pytest.mark.parametrize('name', ['summary.csv', 'report-data/runs.csv'])
+def test_the_report_is_written_although_a_table_is_open(name):
+    table = Path('runs/study', name)
+    table.parent.mkdir(parents=True)
+    table.write_text('old')
+
+    with locked(table):
         result = CliRunner().invoke(main, ['run', 'study.yaml'])
     assert result.exit_code == 0, result.output
     assert f'{table} was not updated. Close it' in result.output
