@@ -66,7 +66,7 @@ def variant_folder(name: str) -> str:
     ('top-k 1%', '1_Mb_s-e2278832')
     """
     is_portable = not folder_name_error(name) and is_valid_on_windows(name)
-    return name if is_portable else _hashed_name(name)
+    return name if is_portable else _portable_hashed_name(name)
 
 
 def variant_folders(home: Path, names: Iterable[str]) -> dict[str, Path]:
@@ -84,8 +84,10 @@ def variant_folders(home: Path, names: Iterable[str]) -> dict[str, Path]:
     for name in variants:
         if name in stored and not folder_name_error(name):
             folders[name] = home / name
-        elif _hashed_name(name) in stored or spellings[_caseless(name)] > 1:
+        elif _hashed_name(name) in stored:
             folders[name] = home / _hashed_name(name)
+        elif spellings[_caseless(name)] > 1 or _portable_hashed_name(name) in stored:
+            folders[name] = home / _portable_hashed_name(name)
         else:
             folders[name] = home / variant_folder(name)
     return folders
@@ -98,9 +100,13 @@ def _caseless(name: str) -> str:
 def _hashed_name(name: str) -> str:
     """Simplify *name* and append its hash. Stored runs are found by this, so it must not change."""
     readable = re.sub(r'[^\w.-]+', '_', name)[:_READABLE_LENGTH].strip('_.-') or 'variant'
-    if _WINDOWS_DEVICE.match(readable):  # Windows takes `aux.1` for `aux`
-        readable = readable.replace('.', '_')
     return f'{readable}-{sha256(name.encode(errors="surrogatepass")).hexdigest()[:8]}'
+
+
+def _portable_hashed_name(name: str) -> str:
+    """Return the hashed name for a new folder. Windows would take `aux.1` for the device `aux`."""
+    hashed = _hashed_name(name)
+    return hashed.replace('.', '_') if _WINDOWS_DEVICE.match(hashed) else hashed
 
 
 def with_variant_folder(path: Path) -> Path:
@@ -115,8 +121,10 @@ def with_variant_folder(path: Path) -> Path:
     for start, end in combinations(range(bool(path.anchor), len(parts) + 1), 2):
         if exists and end > start + 1:  # an existing `ring` may still be the folder of `Ring`
             continue
-        folder = Path(*parts[:start], _hashed_name('/'.join(parts[start:end])))
-        if os.path.exists(folder) and not (exists and parts[start] in os.listdir(folder.parent)):  # noqa: PTH110, PTH208
-            return folder.joinpath(*parts[end:])
+        parent = Path(*parts[:start])
+        name = '/'.join(parts[start:end])
+        for folder in (parent / _hashed_name(name), parent / _portable_hashed_name(name)):
+            if os.path.exists(folder) and not (exists and parts[start] in os.listdir(parent)):  # noqa: PTH110, PTH208
+                return folder.joinpath(*parts[end:])
     too_long = {part for part in parts if len(os.fsencode(part)) > MAX_FILE_NAME_BYTES}
     return Path(*(variant_folder(part) if part in too_long else part for part in parts))

@@ -4,6 +4,7 @@ import csv
 import html
 import json
 import re
+from hashlib import sha256
 from pathlib import Path
 
 import pytest
@@ -131,3 +132,12 @@ def test_a_later_variant_does_not_take_a_folder_that_differs_in_case():
     assert folders[0] == 'Ring'
     assert folders[1].startswith('ring-')
     assert folders[2:] == folders[:2]
+
+
+@pytest.mark.slow
+def test_a_released_hashed_folder_with_a_device_name_is_found():
+    write_study(['aux.1/2'])
+    released = Path('runs/study', f'aux.1_2-{sha256(b"aux.1/2").hexdigest()[:8]}')
+    bosphorus.run('study.yaml').folders[0].parent.rename(released)
+    assert bosphorus.load('runs/study/aux.1/2').totals()['variant'].tolist() == ['aux.1/2']
+    assert bosphorus.run('study.yaml').folders[0].parent.name == released.name
