@@ -16,6 +16,7 @@ NO_RECEIVERS = 0, frozenset[int]()  # the round and receivers of a node that has
 
 Key: TypeAlias = tuple[Any, ...]  # message kind, vector name, offset and length
 Vectors: TypeAlias = dict[Source, Vector]
+Edges: TypeAlias = dict[int, Vector]  # by receiver
 
 
 class Slot(NamedTuple):
@@ -37,7 +38,8 @@ class Observed:
         self._neighbors = neighbors
         self._seen: defaultdict[Key, dict[int, dict[int, Vector]]] = defaultdict(dict)
         # The vector of each receiver, by key and sender, and then by round
-        self._edges = defaultdict[tuple[Key, int], dict[int, dict[int, Vector]]](dict)
+        self._edges = defaultdict[tuple[Key, int], dict[int, Edges]](dict)
+        self._current_edges: dict[tuple[Key, int], tuple[int | None, Edges]] = {}
         self._receivers: dict[tuple[int, str], tuple[int, frozenset[int]]] = {}
         self._workers = {node.id for node in nodes.values() if node.host == 'worker'}
         self._complete_round: dict[Key, int] = {}
@@ -59,12 +61,26 @@ class Observed:
 
     def add_edges(self, node: NodeState, key: Key, vector: Vector, targets: Sequence[int]) -> None:
         """Record which receivers get *vector*. Others may get another one in the same round."""
-        if not node.counts_rounds and self._nodes[targets[0]].host == node.host:
-            return  # an asynchronous peer sends successive versions of one vector
+        edges = dict.fromkeys(targets, vector)
         by_round = self._edges[key, node.id]
-        by_round.setdefault(node.round, {}).update(dict.fromkeys(targets, vector))
+        is_asynchronous_peer = not node.counts_rounds and self._nodes[targets[0]].host == node.host
+        if is_asynchronous_peer and not by_round:
+            # Its vectors count as successive versions, until it sends two from the same model.
+            edges = self._add_to_current_model(node, key, edges)
+            if len({*edges.values()}) == 1:
+                return
+        by_round.setdefault(node.round, {}).update(edges)
         if len(by_round) > REMEMBERED_ROUNDS:
             del by_round[next(iter(by_round))]
+
+    def _add_to_current_model(self, node: NodeState, key: Key, edges: Edges) -> Edges:
+        """Record *edges*, and return all that the node has sent since its model last changed."""
+        number = None if node.model is None else node.model.number
+        earlier_number, earlier = self._current_edges.get((key, node.id), (None, {}))
+        if number == earlier_number:
+            edges = earlier | edges
+        self._current_edges[key, node.id] = number, edges
+        return edges
 
     def forget_used(self, slot: Slot, intake: Intake) -> None:
         """Forget the previous round if one receiver has aggregated all workers in it and this one.
@@ -152,10 +168,12 @@ class Observed:
                 if sender in receivers or receivers & self.receivers(sender, slot.key[0])
             ]
         sources = [Source(sender, slot.round) for sender in senders if slot.round in seen[sender]]
-        if all(self._nodes[source.sender].byzantine for source in sources):
-            sources += [
+        vectors = self.of(slot.key, sources, receivers)
+        if all(self._nodes[source.sender].byzantine for source in vectors):
+            latest = [
                 Source(sender, next(reversed(seen[sender])))
                 for sender in senders
                 if self._nodes[sender].is_running and not self._nodes[sender].byzantine
             ]
-        return self.of(slot.key, sources, receivers)
+            vectors |= self.of(slot.key, latest, receivers)
+        return vectors

@@ -252,3 +252,64 @@ def test_an_update_that_is_not_a_vector_warns_but_metadata_does_not(
 
     result = run(peers, servers=0, attack='sign_flip')
     assert ('does not change `code`' in ' '.join(result.warnings)) == warns
+
+
+def largest(values):
+    return np.argsort(np.abs(values))[-200:]
+
+
+@pytest.mark.parametrize(
+    ('encode', 'length', 'warns'),
+    [
+        (lambda values: np.sign(values).astype(np.int8), 1, True),
+        (lambda values: np.sign(values).astype(int).tolist(), 650, True),
+        (lambda values: (values * 100 + 128).astype(np.uint8), 650, True),
+        (lambda values: (values * 100 + 128).astype(int), 1, True),
+        (lambda values: values > 0, 1, True),
+        (np.ndarray.tobytes, 1, True),
+        (largest, 200, False),
+        (lambda values: largest(values).tolist(), 650, False),
+        (lambda values: np.isin(np.arange(650), largest(values)), 200, False),
+        (lambda values: values != 0, 650, False),
+        (lambda _: np.arange(650) % 5, 650, False),
+        (lambda _: -12345, 650, False),
+    ],
+)
+def test_an_update_beside_a_vector_warns_but_metadata_does_not(run, encode, length, warns):
+    @algorithm
+    def peers(node):
+        for _ in node.rounds():
+            gradient = yield node.gradient(node.model)
+            if node.round == 1:
+                yield node.all_gather(code=encode(gradient.value), part=gradient[:length] * 1)
+            node.apply(gradient)
+
+    result = run(peers, servers=0, attack='sign_flip')
+    assert ('does not change `code`' in ' '.join(result.warnings)) == warns
+
+
+@pytest.mark.parametrize('kind', ['gradient', 'model'])
+@pytest.mark.parametrize('use', ['aggregate', 'collect', 'receive'])
+def test_an_asynchronous_attack_sees_the_vectors_for_its_receiver(run, use, kind):
+    errors = []
+
+    @algorithm(asynchronous=True)
+    def peers(node):
+        while node.running:
+            gradient = yield node.gradient(node.model)
+            node.apply(gradient)
+            vector = node.model if kind == 'model' else gradient
+            for peer in node.others:
+                node.send(peer, tag=vector.put(slice(None), 99 if node.byzantine else peer))
+            messages = []
+            for _ in node.others:
+                messages.append((yield node.receive('tag')))
+                if use == 'receive':
+                    errors.append(messages[-1].tag.value[0] - node.id)
+            if use == 'aggregate':
+                errors.append((yield node.aggregate(messages, 'tag')).value[0] - node.id)
+            errors.extend(message.tag.value[0] - node.id for message in messages)
+            node.updated()
+
+    run(peers, servers=0)  # ALIE sends the mean, if the honest vectors are equal
+    assert np.abs(errors).max() < 1e-5
