@@ -10,6 +10,7 @@ import numpy as np
 from annotated_types import Ge, Le, Lt
 
 from simulator.aliases import Alias
+from simulator.diagnostics.notices import warn
 from simulator.registry import COMPRESSORS, OPTIMIZERS
 from simulator.training.algorithms.all_reduce import InnerSteps
 from simulator.training.algorithms.all_reduce_checks import check_worker_counts, predict_traffic
@@ -30,6 +31,9 @@ SPARSE = [
     COMPRESSORS.choice('error_feedback', decay=0.95),
 ]
 """SparseLoCo's compression: top-k sparsification, 2-bit quantization and error feedback."""
+
+# NoLoCo's lagging statistics cost up to 1 point of accuracy on digits at 0.7, and 3 at 0.1.
+MIN_BATCH_NORM_LR = 0.5
 
 FAMILY: dict[str, Any] = {
     'steps_option': 'inner_steps',
@@ -283,6 +287,13 @@ def noloco(
     .. [1] Kolehmainen et al., "NoLoCo: No-all-reduce Low Communication Training Method for Large
        Models", 2025, arXiv:2506.10911.
     """
+    if node.model.has_statistics and lr < MIN_BATCH_NORM_LR:
+        warn(
+            'noloco: `lr` also scales the step of the running statistics of batch normalization, '
+            'so they lag behind the weights and test scores can be too low. Use an `lr` of at '
+            f'least {MIN_BATCH_NORM_LR}, or a model without batch normalization.',
+            kind='detached_statistics',
+        )
     for _ in node.rounds():
         groups = node.common('groups', partial(random_groups, node.workers, group))
         partners = [worker for worker in groups[node.id] if worker != node.id]

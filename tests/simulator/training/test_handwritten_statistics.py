@@ -112,6 +112,71 @@ def test_a_server_step_equals_the_server_optimizer(run, step, optimizer):
     assert_same_model(run({mine: options}), expected)
 
 
+def averaging_models(step, start=lambda own, shared: shared, *, by_hand=False):
+    def client(node, options):
+        own = node.initial
+        while node.running:
+            task = yield node.receive('task')
+            own = yield node.train(start(own, task.model))
+            node.reply(task, 'update', model=own)
+
+    @federated(RoundOptions, client=client)
+    def mine(node, options):
+        server = Server(node, options)
+        for _ in node.rounds():
+            updates = yield server.collect(model=node.model)
+            if by_hand:
+                step(node, sum(update.model for update in updates) / len(updates))
+            else:
+                step(node, (yield server.average(updates, 'model')))
+
+    return {mine: STEPS | {'weighting': 'uniform'}}
+
+
+def subtract_pseudo_gradient(node, mean):
+    node.model = node.model - 0.3 * (node.model - mean)
+
+
+def subtract_momentum(node, mean):
+    velocity = node.model - mean
+    if 'velocity' in node.memory:
+        velocity = velocity + 0.9 * node.memory['velocity']
+    node.memory['velocity'] = velocity
+    node.model = node.model - 0.3 * velocity
+
+
+@pytest.mark.parametrize('by_hand', [False, True])
+@pytest.mark.parametrize(
+    ('step', 'optimizer'),
+    [
+        (subtract_pseudo_gradient, {'sgd': {'lr': 0.3}}),
+        (lambda node, mean: node.apply(mean - node.model, factor=0.3), {'sgd': {'lr': 0.3}}),
+        (subtract_momentum, MOMENTUM),
+    ],
+)
+def test_a_step_toward_a_mean_of_models_equals_the_server_optimizer(run, step, optimizer, by_hand):
+    expected = run({'fedavg': STEPS | {'weighting': 'uniform', 'server_optimizer': optimizer}})
+    assert_same_model(run(averaging_models(step, by_hand=by_hand)), expected)
+
+
+@pytest.mark.parametrize('pull', [lambda w, x: w - 0.2 * (w - x), lambda w, x: 0.8 * w + 0.2 * x])
+def test_the_center_of_elastic_averaging_is_a_mix(run, pull):
+    def mix(node, mean):
+        if node.round == 1:  # all clients start from the center, as in FedAvg
+            subtract_pseudo_gradient(node, mean)
+        else:
+            node.model = 0.7 * node.model + 0.3 * mean
+
+    expected = run(averaging_models(mix, pull))
+    assert_same_model(run(averaging_models(subtract_pseudo_gradient, pull)), expected)
+
+
+@pytest.mark.parametrize('lr', [0.1, 0.5])
+def test_noloco_warns_if_its_learning_rate_holds_back_the_statistics(run, lr):
+    kinds = run({'noloco': {'inner_steps': 2, 'lr': lr}}, 0).get('warning_kinds', ())
+    assert ('detached_statistics' in kinds) == (lr == 0.1)
+
+
 def test_parts_of_a_step_that_are_applied_one_by_one_count_as_their_sum(run):
     @federated(RoundOptions)
     def mine(node, options):
@@ -161,6 +226,39 @@ def test_a_local_loop_equals_fedprox(run, step, momentum):
 
     expected = run({'fedprox': STEPS | {'mu': mu}}, momentum=momentum)
     assert_same_model(run(averaging(client)), expected)
+
+
+def stepping(step):
+    def client(node, options):
+        while node.running:
+            task = yield node.receive('task')
+            w = task.model
+            for _ in range(node.steps):
+                w = step(node, w, (yield node.gradient(w)))
+            node.reply(task, 'update', change=w - task.model)
+
+    return client
+
+
+@pytest.mark.parametrize(
+    'step', [lambda _, w, g: w - LR * g, lambda node, w, g: node.optimize(w, g, None)[0]]
+)
+def test_the_error_about_weight_decay_shows_a_form_that_equals_the_optimizer(run, step):
+    with pytest.raises(bosphorus.BosphorusError, match=r'g \+ wd \* w\.value'):
+        run(averaging(stepping(lambda node, w, g: step(node, w, g + 0.1 * w))))
+    actual = run(averaging(stepping(lambda node, w, g: step(node, w, g + 0.1 * w.value))))
+    assert_same_model(actual, run({'fedavg': STEPS}, weight_decay=0.1))
+    assert 'detached_statistics' not in actual.get('warning_kinds', ())
+
+
+def test_weight_decay_warns_if_the_server_adds_the_change_itself(run):
+    @federated(RoundOptions, client=stepping(lambda _, w, g: w - LR * (g + 0.1 * w)))
+    def mine(node, options):
+        server = Server(node, options)
+        for _ in node.rounds():
+            node.model += yield server.average((yield server.collect(model=node.model)))
+
+    assert 'g + wd * w.value' in str(run({mine: STEPS})['warnings'])
 
 
 def test_the_momentum_of_an_asynchronous_server_equals_the_server_optimizer(run):

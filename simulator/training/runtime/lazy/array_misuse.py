@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import operator
+import sys
 from collections.abc import Callable
 from typing import Any, NoReturn
 
@@ -41,30 +42,40 @@ class Comparison:
     mistake. As a number it may count either vectors or their entries, so that only warns.
     """
 
-    __slots__ = ('_is_true',)
+    __slots__ = ('_is_read', '_is_true', '_place')
 
-    def __init__(self, *, is_true: bool):
+    def __init__(self, vector: Any, *, is_true: bool):
+        caller = sys._getframe(2)  # noqa: SLF001 - the code that called `__eq__` or `__ne__`
         self._is_true = is_true
+        self._place = caller.f_code.co_name, caller.f_lineno
+        self._is_read = vector.graph.misuse.comparisons
+        self._is_read.setdefault(self._place, False)
 
     def __bool__(self) -> bool:
+        self._is_read[self._place] = True
         return self._is_true
 
     def __repr__(self) -> str:
-        return repr(self._is_true)
+        return repr(bool(self))
 
     def __format__(self, spec: str) -> str:
-        return format(self._is_true, spec)
+        return format(bool(self), spec)
 
     def __eq__(self, other: object) -> bool:
-        return self._is_true == other
+        return bool(self) == other
 
     def __hash__(self) -> int:
-        return hash(self._is_true)
+        return hash(bool(self))
 
     def _explain_missing(self, *_: Any, **__: Any) -> NoReturn:
         raise AlgorithmError(NOT_PER_ENTRY)
 
-    __array_function__ = __array_ufunc__ = __invert__ = __iter__ = _explain_missing
+    def __array_function__(self, function: Any, _: Any, arguments: Any, options: Any) -> Any:
+        if function not in (np.any, np.all):  # these may only tell a vector from an initial 0
+            self._explain_missing()
+        return function(np.asarray(self), *arguments[1:], **options)  # with a warning
+
+    __array_ufunc__ = __invert__ = __iter__ = _explain_missing
     __array__ = _with_warning(np.array)
     __index__ = _with_warning(int)
     __add__ = __radd__ = _with_warning(operator.add)
@@ -80,10 +91,6 @@ class Comparison:
     __sub__ = _with_warning(operator.sub)
     __rsub__ = _with_warning(lambda own, other: other - own)
     __truediv__ = _with_warning(operator.truediv)
-
-
-_TRUE = Comparison(is_true=True)
-_FALSE = Comparison(is_true=False)
 
 
 def _unsupported(operation: str) -> Callable[..., NoReturn]:
@@ -107,12 +114,12 @@ class NotAnArray:
     def __eq__(self, other: object) -> Any:
         if not isinstance(other, _OPERANDS):
             return NotImplemented
-        return _TRUE if self is other else _FALSE
+        return Comparison(self, is_true=self is other)
 
     def __ne__(self, other: object) -> Any:
         if not isinstance(other, _OPERANDS):
             return NotImplemented
-        return _FALSE if self is other else _TRUE
+        return Comparison(self, is_true=self is not other)
 
     def __array_ufunc__(self, ufunc: np.ufunc, method: str, *inputs: Any, **options: Any) -> Any:
         name = ufunc.__name__

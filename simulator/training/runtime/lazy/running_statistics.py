@@ -9,6 +9,8 @@ combinations of estimates, so a variance stays positive under any algorithm.
 * A model update carries the newer model's estimate. Applying it replaces the model's estimate,
   whatever the learning rate; see `Effect`. In a fraction of a model, as in push-sum, its batches
   count for more, like its gradients.
+* ``x - lr * (x - mean)`` is such an update if all models in the mean were trained from x, and the
+  result becomes `Node.model`. Otherwise it is a mix, as in EASGD or a moving average.
 * A sum carries the mean of its terms' estimates, weighted by their coefficients. A term that
   another one continues, such as a momentum or a control variate, is left out.
 * A slice that is put into a model brings the statistics of its own layers only, also if it mixes
@@ -21,7 +23,7 @@ from collections.abc import Callable, Sequence
 from dataclasses import dataclass, field, replace
 from enum import Enum, auto
 from functools import cache, partial, reduce
-from typing import Any
+from typing import Any, NamedTuple
 
 import numpy as np
 from numpy.typing import NDArray
@@ -48,6 +50,13 @@ class Effect(Enum):
     """It replaces it: progress after an aggregation, a sum or an element-wise operation."""
     BATCH = auto()
     """It enters the running average: a gradient."""
+
+
+class History(NamedTuple):
+    """The minimum `Statistics.age` and `Statistics.seen` over the models in a mean."""
+
+    age: int
+    seen: NDArray[np.float64]
 
 
 @dataclass(frozen=True, slots=True)
@@ -80,6 +89,12 @@ class Statistics:
     gradient : Statistics, optional
         For a gradient plus a model, as in ``g + mu * w - mu * x``, those of the gradient. They
         return once the models cancel.
+    pulls : int
+        How often the model and its ancestors were pulled toward another model.
+    shared : History, optional
+        For a mean of models, and its difference from their start: what all depend on.
+    as_server_step : Statistics, optional
+        For ``x - lr * (x - mean)``, the statistics that it gets if it becomes `Node.model`.
     """
 
     estimate: Any
@@ -93,13 +108,17 @@ class Statistics:
     step_mass: float = 0.0
     sent_count: float | None = None
     gradient: Statistics | None = None
+    pulls: int = 0
+    shared: History | None = field(default=None, compare=False)
+    as_server_step: Statistics | None = None
 
     def scaled(self, factor: float) -> Statistics:
         """Return the statistics of a vector after the vector is multiplied by *factor*.
 
         Only their weight changes: it is multiplied by ``abs(factor)``.
         """
-        return replace(self, mass=self.mass * abs(factor))
+        step = self.as_server_step and self.as_server_step.scaled(factor)
+        return replace(self, mass=self.mass * abs(factor), as_server_step=step)
 
     def includes(self, other: Statistics) -> bool:
         """Return whether these statistics depend on all batches behind *other*."""
@@ -137,7 +156,20 @@ def combine_statistics(function: Callable[..., Floats], inputs: Sequence[Statist
         combined = replace(_combine(function, inputs), effect=Effect.BATCH, origin=batch.origin)
     else:
         combined = replace(_combine(function, inputs), effect=inputs[0].effect)
+        if len(inputs) > 1:
+            combined = _with_history(combined, inputs)
     return replace(combined, since=max(statistics.since for statistics in inputs))
+
+
+def _with_history(mean: Statistics, inputs: Sequence[Statistics]) -> Statistics:
+    """Record whether a mean pulls one model toward another, or else what its models share."""
+    inputs = [item for item in inputs if item.mass] or inputs  # a sum can start from `0 * model`
+    first, last = inputs[0], inputs[-1]
+    if len(inputs) == 2 and first.includes(last) != last.includes(first):
+        return replace(mean, pulls=mean.pulls + 1)
+    histories = [item.shared or History(item.age, item.seen) for item in inputs]
+    ages, seen = zip(*histories, strict=True)
+    return replace(mean, shared=History(min(ages), reduce(np.minimum, seen)))
 
 
 def _combine(function: Callable[..., Floats], inputs: Sequence[Statistics]) -> Statistics:
@@ -151,7 +183,8 @@ def _combine(function: Callable[..., Floats], inputs: Sequence[Statistics]) -> S
     age = max(statistics.age for statistics in inputs)
     is_sliced = all(statistics.is_sliced for statistics in inputs)
     seen = reduce(np.maximum, (statistics.seen for statistics in inputs))
-    return Statistics(estimate, 1.0, age, is_sliced=is_sliced, seen=seen)
+    pulls = max(statistics.pulls for statistics in inputs)
+    return Statistics(estimate, 1.0, age, is_sliced=is_sliced, seen=seen, pulls=pulls)
 
 
 def _combine_with_warning(
@@ -281,11 +314,28 @@ def update_statistics(model: Statistics, update: Statistics, *, is_gradient: boo
     if update.origin is model.estimate and 0 < model.mass < WHOLE:
         return _update_fraction_of_model(model, update, momentum)
     if update.effect is not Effect.STEP:
-        return _blend(model, update, update.mass / (model.mass or 1.0))
+        return _pull(model, update, update.mass / (model.mass or 1.0))
     # Parts of one step that are added one by one count as in their sum.
     total = update.mass + (model.step_mass if update.since == model.since else 0.0)
     stepped = _blend(model, update, update.mass / min(1.0, total))
     return replace(stepped, since=update.since, step_mass=total)
+
+
+def _pull(model: Statistics, update: Statistics, fraction: float) -> Statistics:
+    """Return the statistics of ``x + fraction * (y - x)``, given those of x and of ``y - x``."""
+    pulled = _blend(model, update, fraction)
+    if fraction > WHOLE:
+        return pulled
+    step = _blend(model, update, 1.0) if _is_pseudo_gradient(update, model) else None
+    return replace(pulled, pulls=pulled.pulls + 1, as_server_step=step)
+
+
+def _is_pseudo_gradient(update: Statistics, model: Statistics) -> bool:
+    """Return whether *update* is the difference of *model* and a mean of models trained from it."""
+    if update.effect is not Effect.PROGRESS or update.since != model.age or not update.shared:
+        return False
+    age, seen = update.shared
+    return update.pulls == model.pulls and age > model.age and bool((seen >= model.seen).all())
 
 
 def _blend(model: Statistics, update: Statistics, fraction: float) -> Statistics:
@@ -294,8 +344,9 @@ def _blend(model: Statistics, update: Statistics, fraction: float) -> Statistics
         return _combine(mean, (model, update)).scaled(model.mass)
     seen = np.maximum(model.seen, update.seen)
     age = max(model.age, update.age)
+    pulls = max(model.pulls, update.pulls)
     is_sliced = model.is_sliced and update.is_sliced
-    return Statistics(update.estimate, model.mass, age, update.origin, is_sliced, seen)
+    return Statistics(update.estimate, model.mass, age, update.origin, is_sliced, seen, pulls=pulls)
 
 
 def _update_fraction_of_model(model: Statistics, update: Statistics, momentum: float) -> Statistics:

@@ -50,6 +50,22 @@ def test_arithmetic_with_a_comparison_warns(simulate, mistake):
     assert 'one truth value' in str(simulate(inspecting(mistake)).warnings)
 
 
+@pytest.mark.parametrize('reduce', [np.any, np.all])
+def test_any_and_all_of_a_comparison_give_its_truth_value_and_warn(simulate, reduce):
+    def compare(v):
+        assert reduce(v != 0)
+        assert not reduce(v == 0)
+
+    assert 'one truth value' in str(simulate(inspecting(compare)).warnings)
+
+
+def test_testing_a_comparison_with_is_warns(simulate):
+    [warning] = simulate(inspecting(lambda v: (v != 0) is True)).warnings
+    assert '`<lambda>`' in warning
+    assert '`bool(...)`' in warning
+    assert not simulate(inspecting(lambda v: bool(v != 0) is True)).warnings
+
+
 def test_a_comparison_can_be_sent_reported_and_sorted_like_a_bool(simulate):
     @algorithm
     def program(node):
