@@ -13,8 +13,8 @@ import pytest
 import bosphorus
 from simulator.results.traces import TABLES
 from simulator.scenario.schema import Scenario
-from tests.physical_laws.clusters import OPTIONS, PLANS, draw
-from tests.physical_laws.laws import LAWS
+from tests.physical_laws.clusters import BANDWIDTH, OPTIONS, PLANS, Draw, assign, draw
+from tests.physical_laws.laws import LAWS, a_message_does_not_wait_on_an_idle_route
 from tests.physical_laws.observed import Observed
 
 pytestmark = [
@@ -90,3 +90,21 @@ def test_a_random_cluster_obeys_every_law(seed, tmp_path):
 
 def test_the_sample_has_every_option():
     assert {name for seed in SEEDS for name in draw(seed).options} == OPTIONS.keys()
+
+
+def test_a_very_slow_sender_does_not_block_an_idle_route(tmp_path):
+    """The links of the random clusters differ too little for such blocking to break the law."""
+    drawn = Draw(
+        seed=0,
+        training='asp',
+        collective='ring',
+        topology='star',
+        sharing='fifo',
+        latency=0.05,
+        faults=(),
+    )
+    scenario = drawn.scenario() | {'stop': {'rounds': 100}}
+    assign(scenario, 'cluster.overrides.links.2-*.bandwidth', drawn.rate(BANDWIDTH / 30))
+    seen = Observed(drawn, bosphorus.run(scenario, out=tmp_path, progress=False).runs[0])
+    assert (seen.delivered['source'] == 2).any()
+    a_message_does_not_wait_on_an_idle_route(seen)
