@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import math
-from collections.abc import Callable, Generator, Iterator, Sequence
+from collections.abc import Callable, Generator, Iterable, Iterator, Sequence
 from functools import partial
 from itertools import count
 from typing import Any
@@ -12,7 +12,14 @@ import numpy as np
 from simpy.events import Event
 
 from simulator.cluster.cluster import Cluster
-from simulator.cluster.failures.outages import Outage, Window, act, fail_links, mend_links
+from simulator.cluster.failures.outages import (
+    Outage,
+    Window,
+    act,
+    fail_links,
+    mend_links,
+    plan_outages,
+)
 
 Events = Sequence[tuple[float, float]]
 
@@ -33,7 +40,9 @@ def apply_profiles(cluster: Cluster) -> None:
             between = np.isin(network.source, nodes) & np.isin(network.target, nodes)
             links = np.flatnonzero(between).tolist()
             begin, end = partial(fail_links, cluster, links), partial(mend_links, cluster, links)
-            act(cluster, _zero_windows(events, period), begin, end)
+            times = _outage_windows(events, period)
+            plan_outages(cluster, links, times)
+            act(cluster, times, begin, end)
             setters += [partial(cluster.conditions.bandwidth.set_profiled, link) for link in links]
         if quantity != 'state':
             cluster.clock.process(_run_profile(cluster, _timeline(events, period), setters))
@@ -47,7 +56,7 @@ def _apply_host_outages(
     if crashes:
         cluster.crashable.add(device)
     outage = Outage(cluster, device, crashes=crashes)
-    act(cluster, _zero_windows(events, period), outage.begin, outage.end, revives=crashes)
+    act(cluster, _outage_windows(events, period), outage.begin, outage.end, revives=crashes)
 
 
 def _run_profile(
@@ -68,6 +77,12 @@ def _timeline(events: Events, period: float) -> Iterator[tuple[float, float]]:
     for repetition in count() if period else (0,):
         for time, value in events:
             yield repetition * period + time, value
+
+
+def _outage_windows(events: Events, period: float) -> Iterable[Window]:
+    """Return `_zero_windows`, as a list that `plan_outages` can read unless they repeat."""
+    windows = _zero_windows(events, period)
+    return windows if period and any(value for _, value in events) else list(windows)
 
 
 def _zero_windows(events: Events, period: float) -> Iterator[Window]:

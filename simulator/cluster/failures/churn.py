@@ -132,7 +132,7 @@ def _absences_by_device(
     trace: str | None,
     listed: str,
     period: float | None,
-) -> Iterator[tuple[int, Iterator[tuple[FaultTime, FaultTime]]]]:
+) -> Iterator[tuple[int, Iterable[tuple[FaultTime, FaultTime]]]]:
     """Yield each affected device and the time windows in which it is absent."""
     if trace is None:
         for device in devices_in(cluster, [] if devices is None else devices):
@@ -143,7 +143,7 @@ def _absences_by_device(
     for number, device in enumerate(cluster.workers):
         if times := listings.get(number):
             absences = times if listed == 'absences' else _gaps(times)
-            yield device, iter(absences) if period is None else _repeated(absences, period)
+            yield device, list(absences) if period is None else _repeated(absences, period)
 
 
 def _repeated(absences: Iterable[Window], period: float) -> Iterator[Window]:

@@ -31,9 +31,8 @@ from simulator.cluster.failures.outages import (
     fail_links,
     fault_windows,
     links_in,
-    links_of_device,
     mend_links,
-    plan_outage,
+    plan_outages,
     resolve_nodes,
 )
 from simulator.diagnostics.notices import warn
@@ -67,7 +66,8 @@ def link_down(
     """
     for group, times in _link_windows(cluster, seeds, links, at, until, up, down):
         begin, end = partial(fail_links, cluster, group), partial(mend_links, cluster, group)
-        act(cluster, times, plan_outage(cluster, group, at, until, begin), end)
+        plan_outages(cluster, group, times)
+        act(cluster, times, begin, end)
 
 
 @Properties(valid=check_times, example={'links': '0-4', 'factor': 10, 'at': '1 s'})
@@ -195,8 +195,7 @@ def device_down(
     for device in devices_in(cluster, devices):
         times = fault_windows(cluster, seeds, 'device', device, at, until, up, down)
         outage = Outage(cluster, device)
-        begin = plan_outage(cluster, links_of_device(cluster, device), at, until, outage.begin)
-        act(cluster, times, begin, outage.end)
+        act(cluster, times, outage.begin, outage.end)
 
 
 @Properties(valid=check_times, example={'nodes': [0], 'at': '50 us'})
@@ -228,8 +227,8 @@ def partition(
             fail(cluster, link)
 
     times = [(at, np.inf if until is None else until)]
-    end = partial(mend_links, cluster, cut)
-    act(cluster, times, plan_outage(cluster, cut, at, until, begin), end)
+    plan_outages(cluster, cut, times)
+    act(cluster, times, begin, partial(mend_links, cluster, cut))
 
 
 def _link_windows(
@@ -240,7 +239,7 @@ def _link_windows(
     until: FaultTime | None,
     up: float | None,
     down: float | None,
-) -> Iterator[tuple[list[int], Iterator[tuple[FaultTime, FaultTime]]]]:
+) -> Iterator[tuple[list[int], Iterable[tuple[FaultTime, FaultTime]]]]:
     """Yield each group of directed links that a fault hits together, with its time windows."""
     selected = links_in(cluster, links)
     edges = [list(directions) for _, directions in groupby(selected, lambda link: link // 2)]

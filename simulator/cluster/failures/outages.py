@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Callable, Generator, Iterable, Iterator, Sequence
 from functools import partial
+from itertools import pairwise
 from typing import Annotated, Any, TypeAlias
 
 import numpy as np
@@ -11,6 +12,7 @@ from annotated_types import Ge, Gt, MinLen
 from simpy.events import Event
 
 from simulator.cluster.cluster import Cluster
+from simulator.cluster.failures.permanence import Crash, Target, is_in_order
 from simulator.cluster.failures.round_events import AfterRounds, TimeOrRounds
 from simulator.cluster.selectors import links_named, nodes_named
 from simulator.diagnostics.notices import warn
@@ -47,6 +49,8 @@ class Outage:
         for link in self._links:
             fail(self._cluster, link)
         self._cluster.detours.record_failure(self._links, of_device=True)
+        if self._crashes:
+            self._cluster.permanence.record_crash(self._device)
         self._cluster.stop(self._device, crashes=self._crashes)
 
     def end(self) -> None:
@@ -67,6 +71,14 @@ class Outage:
             mend(self._cluster, link)
         self._cluster.go_on(self._device, crashed=self._crashes)
 
+    def _plan(self, times: Iterable[tuple[FaultTime, FaultTime]]) -> float:
+        """Plan the outages at *times*, and return the restart delay that prolongs each."""
+        settings = self._cluster.checkpointing
+        delay = settings.restart if self._crashes and settings is not None else 0.0
+        crash = [Crash(self._device)] if self._crashes else []
+        plan_outages(self._cluster, [*self._links, *crash], times, delay)
+        return delay
+
 
 def act(
     cluster: Cluster,
@@ -84,6 +96,10 @@ def act(
     that is not stateless: that stops or restarts programs, one of which is still executing then.
     If the end of a window *heals*, a blocked run waits for it.
     """
+    delay = 0.0
+    outage = getattr(begin, '__self__', None)  # the targets of other callables are unknown
+    if type(outage) is Outage and (begin, end) == (outage.begin, outage.end):
+        delay = outage._plan(times)  # noqa: SLF001 - not for plug-ins
     remaining = iter(times)
 
     def schedule_next_window() -> None:
@@ -98,7 +114,7 @@ def act(
     def begin_window(start: FaultTime, stop: FaultTime) -> None:
         counts_rounds = isinstance(start, AfterRounds) or isinstance(stop, AfterRounds)
         if stop == np.inf:
-            _begin_forever(cluster, begin)
+            cluster.permanence.begin_fault(begin, stop)
         elif counts_rounds and not _is_ahead(cluster, stop):
             warn(
                 f'A fault never began, because `until` ({_text(stop)}) came before `at` '
@@ -107,7 +123,7 @@ def act(
             )
             schedule_next_window()
         else:
-            begin()
+            cluster.permanence.begin_fault(begin, _delayed(stop, delay))
             _call_at(cluster, stop, end_window, crashed_device, heals=heals, revives=revives)
 
     def end_window() -> None:
@@ -165,56 +181,24 @@ def _text(moment: FaultTime) -> str:
     return str(moment) if isinstance(moment, AfterRounds) else f'{moment:g} s'
 
 
-def _begin_forever(cluster: Cluster, begin: Callable[[], None]) -> None:
-    """Start a permanent fault, and mark the links that it takes down as permanently failed."""
-    before = np.array(cluster.outages)
-    begin()
-    cluster.fabric.never_restore(cluster.clock.now, np.flatnonzero(cluster.outages > before))
-
-
-def plan_outage(
+def plan_outages(
     cluster: Cluster,
-    links: Sequence[int],
-    at: FaultTime | None,
-    until: FaultTime | None,
-    begin: Callable[[], None],
-) -> Callable[[], None]:
-    """Record an outage of *links* at a fixed time, and return the function that begins it.
+    targets: Sequence[Target],
+    times: Iterable[tuple[FaultTime, FaultTime]],
+    delay: float = 0.0,
+) -> None:
+    """Record the windows in which `act` will keep *targets* down, if they are known in advance.
 
-    An outage that others continue forever is permanent from its start, like the undivided one.
+    An iterator may be endless or depend on the run, and a window that is out of order starts late.
     """
-    if at is None:
-        return begin
-    for link in links:
-        cluster.planned_outages.setdefault(link, []).append((at, until))
-    if until is None:
-        return begin
-
-    def begin_and_mark() -> None:
-        begin()
-        if endless := [link for link in links if _stays_down(cluster, link, until)]:
-            cluster.fabric.never_restore(cluster.clock.now, endless)
-
-    return begin_and_mark
+    if isinstance(times, Sequence) and all(
+        is_in_order(until, at) for (_, until), (at, _) in pairwise(times)
+    ):
+        cluster.permanence.plan(targets, [(at, _delayed(until, delay)) for at, until in times])
 
 
-def _stays_down(cluster: Cluster, link: int, since: FaultTime) -> bool:
-    """Return whether planned outages keep *link* down forever from the moment *since* on."""
-    planned = cluster.planned_outages[link]
-    starts = [at for at, until in planned if until is None]
-    for start in starts:  # grows by the outages that last until a permanent one starts
-        if _is_in_order(start, since):
-            return True
-        earlier = {at for at, until in planned if until is not None and _is_in_order(start, until)}
-        starts += earlier.difference(starts)
-    return False
-
-
-def _is_in_order(first: FaultTime, second: FaultTime) -> bool:
-    """Return whether *first* is known not to be later than *second*."""
-    if isinstance(first, AfterRounds):
-        return isinstance(second, AfterRounds) and first.count <= second.count
-    return not isinstance(second, AfterRounds) and first <= second
+def _delayed(moment: FaultTime, delay: float) -> FaultTime:
+    return moment if isinstance(moment, AfterRounds) else moment + delay
 
 
 def fault_windows(
@@ -226,9 +210,11 @@ def fault_windows(
     until: FaultTime | None,
     up: float | None,
     down: float | None,
-) -> Iterator[tuple[FaultTime, FaultTime]]:
+) -> Iterable[tuple[FaultTime, FaultTime]]:
     """Return `windows` that are independent of the other faults on the same link or device."""
-    places = cluster.claim_fault_stream(kind, number) if at is None else {}
+    if at is not None:
+        return list(windows(seeds, kind, number, at, until, up, down))
+    places = cluster.claim_fault_stream(kind, number)
     return windows(seeds, kind, number, at, until, up, down, **places)
 
 
@@ -256,6 +242,7 @@ def windows(
 
 def fail(cluster: Cluster, link: int) -> None:
     """Start one fault on *link*, and take the link down unless it is already down."""
+    cluster.permanence.record_failure(link)
     cluster.outages[link] += 1
     if cluster.outages[link] == 1:
         cluster.fabric.fail(cluster.clock.now, link)
@@ -278,6 +265,7 @@ def mend(cluster: Cluster, link: int) -> None:
     """End one fault on *link*, and restore the link if no other fault is active on it."""
     cluster.outages[link] -= 1
     if cluster.outages[link] == 0:
+        cluster.permanence.record_repair(link)
         cluster.fabric.restore(link, cluster.clock.now)
 
 

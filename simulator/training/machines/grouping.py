@@ -17,7 +17,8 @@ import numpy as np
 from numpy.typing import NDArray
 
 from simulator.cluster.cluster import Cluster, Devices, LinkSettings
-from simulator.cluster.failures.outages import Outage
+from simulator.cluster.failures.outages import Outage, links_of_device
+from simulator.cluster.failures.permanence import Crash
 from simulator.cluster.networking.network import Network, find_machines
 from simulator.cluster.networking.tcp import TcpModel
 from simulator.learning.arrays import Floats
@@ -57,6 +58,8 @@ def crash_together(cluster: Cluster, gpus: Sequence[int]) -> None:
     outage = Outage(cluster, leader, crashes=True)
     if not cluster.crashable.isdisjoint(gpus):
         cluster.crashable.add(leader)
+    links = links_of_device(cluster, leader)
+    cluster.permanence.followers.update({Crash(gpu): links for gpu in others})
     cluster.on_crash.append(lambda device: outage.begin() if device in others else None)
     cluster.on_return.append(lambda device: outage.end_now() if device in others else None)
 

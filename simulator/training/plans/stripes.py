@@ -124,7 +124,7 @@ class StripedLinks:
         self._carriers: dict[int, set[int]] = {}
         for carrier, link in zip(stripes.carrier.tolist(), stripes.link.tolist(), strict=True):
             self._carriers.setdefault(link, set()).add(carrier)
-        self._failed_for: dict[int, list[int]] = {}  # the carriers that a failed link took down
+        self._failed_for = cluster.permanence.followers  # the carriers that a failed link took down
         self._is_writing = self._is_stale = False
         cluster.fabric.on_link_change.append(self._link_changed)
 
