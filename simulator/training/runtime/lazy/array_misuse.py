@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import operator
-import sys
 from collections.abc import Callable
 from typing import Any, NoReturn
 
@@ -42,17 +41,18 @@ class Comparison:
     mistake. As a number it may count either vectors or their entries, so that only warns.
     """
 
-    __slots__ = ('_is_read', '_is_true', '_place')
+    __slots__ = ('_is_read', '_is_true', '_misuse')
 
     def __init__(self, vector: Any, *, is_true: bool):
-        caller = sys._getframe(2)  # noqa: SLF001 - the code that called `__eq__` or `__ne__`
         self._is_true = is_true
-        self._place = caller.f_code.co_name, caller.f_lineno
-        self._is_read = vector.graph.misuse.comparisons
-        self._is_read.setdefault(self._place, False)
+        self._is_read = False
+        self._misuse = vector.graph.misuse
+        self._misuse.unread_comparisons += 1
 
     def __bool__(self) -> bool:
-        self._is_read[self._place] = True
+        if not self._is_read:
+            self._is_read = True
+            self._misuse.unread_comparisons -= 1
         return self._is_true
 
     def __repr__(self) -> str:

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Iterator
-from dataclasses import dataclass, field
+from dataclasses import dataclass
 
 from simulator.diagnostics.messages import Diagnostic
 
@@ -19,26 +19,24 @@ class Misuse:
 
     Attributes
     ----------
-    comparisons : dict
-        For each function name and line with ``vector == x``, whether a result was ever read.
-        ``is True`` calls no method, so an unread result is its only trace.
+    unread_comparisons : int
+        Number of results of ``vector == x`` that were never read. ``is True`` calls no method, so
+        an unread result is its only trace.
     has_decayed_change : bool
         Whether the change of a model with running statistics still counted as a model.
     """
 
-    comparisons: dict[tuple[str, int], bool] = field(default_factory=dict)
+    unread_comparisons: int = 0
     has_decayed_change: bool = False
 
     def warnings(self) -> Iterator[str]:
         """Yield the warnings of a finished run."""
-        for (function, line), is_read in self.comparisons.items():
-            if not is_read:
-                yield Diagnostic(
-                    f'The result of `==` or `!=` on a vector in `{function}`, line {line}, was '
-                    'never read. It is not a `bool`, so `is True` and `is False` never hold. Wrap '
-                    'the comparison in `bool(...)`.',
-                    'assumption_violated',
-                )
+        if self.unread_comparisons:
+            yield Diagnostic(
+                'A result of `==` or `!=` on a vector was never read. It is not a `bool`, so '
+                '`is True` and `is False` never hold. Wrap the comparison in `bool(...)`.',
+                'assumption_violated',
+            )
         if self.has_decayed_change:
             yield Diagnostic(
                 'A change was computed from a model that had been scaled down, so the running '

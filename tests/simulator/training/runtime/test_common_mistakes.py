@@ -61,7 +61,6 @@ def test_any_and_all_of_a_comparison_give_its_truth_value_and_warn(simulate, red
 
 def test_testing_a_comparison_with_is_warns(simulate):
     [warning] = simulate(inspecting(lambda v: (v != 0) is True)).warnings
-    assert '`<lambda>`' in warning
     assert '`bool(...)`' in warning
     assert not simulate(inspecting(lambda v: bool(v != 0) is True)).warnings
 
