@@ -15,7 +15,7 @@ import numpy as np
 from simulator.diagnostics.notices import collect_warnings, warn
 from simulator.learning.data.dataset import Samples
 from simulator.learning.torch_backend.device import Device
-from simulator.learning.torch_backend.modules.inputs import to_tensor
+from simulator.learning.torch_backend.modules.inputs import convert_targets, to_tensor
 from simulator.learning.torch_backend.modules.lightning.layer_calls import LayerCalls
 from simulator.learning.torch_backend.modules.lightning.steps import training_step
 from simulator.learning.torch_backend.modules.lightning.trainer import (
@@ -45,6 +45,7 @@ from simulator.learning.torch_backend.modules.scoring.batch_means import (
     rows_of,
     weighted_mean,
 )
+from simulator.learning.torch_backend.modules.scoring.loss_operators import LossOperators
 from simulator.learning.torch_backend.modules.scoring.validation import Validation
 
 Score = Callable[[Any, Any], Any]
@@ -96,6 +97,37 @@ class Evaluator:
             self._bypasses_step = False
             if is_lightning and self.has_accuracy and not self._validates:
                 self._bypasses_step = self._step_changes_inputs(module)
+
+    def hash_operators(self, template: Template) -> str | None:
+        """Hash the operators of the test loss, if the module may compute some of it."""
+        returns_logits = getattr(template.outputs, 'ndim', 0) > 1
+        if not self._objective.is_custom or (returns_logits and not template.loss_reads_module):
+            return None
+        with (
+            template.scratch() as module,
+            self._device.torch.no_grad(),
+            collect_warnings(propagate=False),
+            warnings.catch_warnings(action='ignore'),
+            suppress(Exception),  # the run's first evaluation reports it
+        ):
+            return self._trace_loss(module.eval(), self._inputs.trial())
+        return None
+
+    def _trace_loss(self, module: Any, samples: Samples) -> str:
+        batch = self._inputs.batch(samples)
+        targets = to_tensor(convert_targets(samples.targets))
+        # The validation loop may modify its batch, and then log no loss.
+        validation_batches = [(self._inputs.batch(samples), len(targets))]
+        operators = LossOperators([batch, targets, validation_batches])
+        with operators.recording(module):
+            loss = None
+            if self._validates:
+                loss = Validation(module, validation_batches, self.forward, None).loss
+            if self._inputs.step is None:
+                loss = self._objective(self._inputs.forward(module, batch), targets)
+            elif loss is None:
+                loss = self._step_loss(module, batch)
+            return operators.digest(as_number(loss))
 
     def _step_changes_inputs(self, module: Any) -> bool:
         """Return whether `training_step` gives the layers other inputs than `forward` alone."""

@@ -1,0 +1,136 @@
+"""A loss inside a module is compared without the module's architecture."""
+
+import json
+
+import pytest
+
+import bosphorus
+from bosphorus import Trainable
+
+torch = pytest.importorskip('torch', reason='for `make test-torch`')
+
+from tests.simulator.learning.torch_backend.programs import Net, scenario  # noqa: E402
+from tests.simulator.learning.torch_backend.test_loss_identity import is_ranked  # noqa: E402
+
+pytestmark = [
+    pytest.mark.torch,
+    pytest.mark.usefixtures('empty_results_folder'),
+    pytest.mark.filterwarnings('ignore:.*not a weighted mean'),
+]
+nn, functional = torch.nn, torch.nn.functional
+
+
+class Residual(nn.Module):
+    def __init__(self):
+        super().__init__()
+        self.layers = nn.Sequential(nn.Linear(6, 3), nn.BatchNorm1d(3), nn.Dropout(0.2))
+
+    def forward(self, inputs):
+        return inputs[:, :3] + self.layers(inputs).abs()
+
+
+class WithLoss(nn.Module):
+    def __init__(self, net, criterion, decay=0.0, activation=torch.clone):
+        super().__init__()
+        self.net = net
+        self.criterion = criterion
+        self.decay = decay
+        self.activation = activation
+
+    def forward(self, inputs, labels):
+        penalty = sum(weight.square().sum() for weight in self.parameters())
+        return self.criterion(self.activation(self.net(inputs)), labels) + self.decay * penalty
+
+
+class Autoencoder(nn.Module):
+    def __init__(self, width, power):
+        super().__init__()
+        self.layers = nn.Sequential(nn.Linear(6, width), nn.Linear(width, 6))
+        self.power = power
+
+    def forward(self, inputs):
+        return (self.layers(inputs) - inputs).abs().pow(self.power).mean()
+
+
+def with_loss(*arguments, collate=None, **options):
+    module = WithLoss(*arguments, **options)
+    return Trainable(module, step=lambda net, batch: net(*batch).mean(), collate=collate)
+
+
+def train(out, *models):
+    variants = {f'variant {k}': {'learning': {'model': model}} for k, model in enumerate(models)}
+    study = scenario('all_reduce') | {'variants': variants, 'compare': {'by': 'final_loss'}}
+    return bosphorus.run(study, out=out, progress=False)
+
+
+def focal(gamma):
+    return lambda a, b: functional.nll_loss((1 - a.softmax(1)) ** gamma * a.log_softmax(1), b)
+
+
+def hinge(margin):
+    return lambda a, b: (margin + a - a.gather(1, b[:, None])).relu().mean()
+
+
+CRITERIA = {
+    'class': [nn.CrossEntropyLoss(), nn.MultiMarginLoss()],
+    'option': [nn.CrossEntropyLoss(label_smoothing=value) for value in (0.1, 0.2)],
+    'class weights': [nn.CrossEntropyLoss(torch.tensor([1.0, 1.0, last])) for last in (2, 3)],
+    'per sample': [nn.MultiMarginLoss(p, reduction='none') for p in (1, 2)],
+    'focal': [focal(1), focal(2)],
+    'handwritten': [hinge(1), hinge(2)],
+}
+
+
+@pytest.mark.parametrize('name', CRITERIA)
+def test_different_criteria_in_a_module_are_not_ranked(tmp_path, name):
+    train(tmp_path, *(with_loss(Net(), criterion) for criterion in CRITERIA[name]))
+    assert not is_ranked(tmp_path)
+
+
+@pytest.mark.parametrize('name', CRITERIA)
+def test_architectures_with_one_criterion_are_ranked(tmp_path, name):
+    criterion = CRITERIA[name][1]
+    train(
+        tmp_path,
+        with_loss(Net(), criterion, 0.1, torch.tanh),
+        with_loss(Residual(), criterion, 0.1, collate=torch.utils.data.default_collate),
+    )
+    assert is_ranked(tmp_path)
+
+
+@pytest.mark.parametrize('power', [1, 2])
+def test_a_reconstruction_loss_is_compared_without_the_width(tmp_path, power):
+    modules = Autoencoder(2, 2), Autoencoder(4, power)
+    train(tmp_path, *(Trainable(module, loss=lambda loss, _: loss) for module in modules))
+    assert is_ranked(tmp_path) == (power == 2)
+
+
+@pytest.mark.parametrize('stored', [{'operators_hash': None}, {'backend': 'torch 1.0'}])
+def test_a_run_without_comparable_operators_is_ranked(tmp_path, stored):
+    models = [with_loss(Net(), functional.cross_entropy, decay) for decay in (0.1, 0.2)]
+    file = train(tmp_path, *models).folders[0] / 'manifest.json'
+    assert not is_ranked(tmp_path)
+    manifest = json.loads(file.read_text())
+    manifest['model'] |= stored
+    file.write_text(json.dumps(manifest))
+    assert is_ranked(tmp_path)
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize(
+    ('first', 'second', 'expected'),
+    [
+        (['cross_entropy'], ['cross_entropy'], True),
+        (['cross_entropy'], ['multi_margin_loss'], False),
+        (['cross_entropy'], ['multi_margin_loss', 'cross_entropy'], True),
+        (['cross_entropy', 'cross_entropy'], ['cross_entropy', 'multi_margin_loss'], False),
+    ],
+)
+def test_lightning_modules_are_compared_by_their_test_loss(tmp_path, first, second, expected):
+    modules = pytest.importorskip('tests.simulator.learning.torch_backend.lightning_modules')
+
+    def build(net, names):
+        return (modules.NamedLoss if len(names) == 1 else modules.NamedValidationLoss)(net, names)
+
+    train(tmp_path, build(Net(), first), build(Residual(), second))
+    assert is_ranked(tmp_path) == expected
