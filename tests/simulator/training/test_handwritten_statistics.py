@@ -261,6 +261,19 @@ def test_weight_decay_warns_if_the_server_adds_the_change_itself(run):
     assert 'g + wd * w.value' in str(run({mine: STEPS})['warnings'])
 
 
+@pytest.mark.parametrize('is_applied', [False, True])
+def test_a_decayed_change_warns_only_if_it_reaches_a_model(run, is_applied):
+    @algorithm
+    def mine(node):
+        for _ in node.rounds():
+            x = node.model
+            w = x - LR * ((yield node.gradient(x)) + 0.1 * x)
+            node.metric('drift', np.linalg.norm((w - x).value))
+            node.model = yield node.all_reduce(x - 0.5 * (x - w) if is_applied else w)
+
+    assert ('detached_statistics' in run(mine, 0).get('warning_kinds', ())) == is_applied
+
+
 def test_the_momentum_of_an_asynchronous_server_equals_the_server_optimizer(run):
     def worker(node):
         while node.running:

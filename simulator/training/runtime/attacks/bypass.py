@@ -15,6 +15,7 @@ from simulator.training.runtime.lazy.vectors import Vector
 from simulator.training.runtime.messaging.containers import holds_float_arrays
 
 MAX_METADATA_ENTRIES = 128  # such as a hash or label counts, which can outweigh a tiny model
+MAX_INDEX_ENTRIES = 8  # the coordinates or bytes of one index
 
 
 class BypassCheck:
@@ -27,6 +28,7 @@ class BypassCheck:
     """
 
     def __init__(self, dimension: int):
+        self._dimension = dimension
         self._max_entries = max(MAX_METADATA_ENTRIES, dimension // 8 - 1)
         self._largest_message = (0, '')  # its entries that may be updates, and its largest field
 
@@ -54,7 +56,7 @@ class BypassCheck:
         for name, parts in fields.items():
             entries = sum(map(len, parts))
             is_largest = entries > max(self._max_entries, self._largest_message[0])
-            if is_largest and not _is_metadata(parts, lengths):
+            if is_largest and not _is_metadata(parts, lengths, self._dimension):
                 self._largest_message = entries, name
 
     def warnings(self, *, has_sent_vectors: bool) -> Iterator[str]:
@@ -64,7 +66,7 @@ class BypassCheck:
             yield _bypass_warning(name)
 
 
-def _is_metadata(parts: list[Any], lengths: set[int]) -> bool:
+def _is_metadata(parts: list[Any], lengths: set[int], dimension: int) -> bool:
     """Return whether a field's arrays can describe vectors with one of these *lengths*."""
     if any(part.dtype.kind not in 'biuf' for part in parts):
         return True
@@ -73,6 +75,9 @@ def _is_metadata(parts: list[Any], lengths: set[int]) -> bool:
         return False
     if values.max() <= 1:  # a mask of a dense vector, or one that has selected a vector
         return len(values) in lengths or np.count_nonzero(values) in lengths
+    per_value = {len(values) / length for length in lengths if 0 < length < dimension}
+    if len(values) != dimension and per_value.intersection(range(1, MAX_INDEX_ENTRIES + 1)):
+        return True  # the positions of a sparse vector
     if values.itemsize == 1:  # quantization levels, unless they are a packed mask
         return np.count_nonzero(np.unpackbits(values.view(np.uint8))) in lengths
     # Quantization levels repeat much more often than indices and seeds.

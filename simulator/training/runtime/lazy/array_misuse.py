@@ -41,18 +41,20 @@ class Comparison:
     mistake. As a number it may count either vectors or their entries, so that only warns.
     """
 
-    __slots__ = ('_is_read', '_is_true', '_misuse')
+    __slots__ = ('_is_read', '_is_true', '_misuse', '_operand')
 
-    def __init__(self, vector: Any, *, is_true: bool):
+    def __init__(self, vector: Any, other: object, *, is_true: bool):
         self._is_true = is_true
         self._is_read = False
         self._misuse = vector.graph.misuse
-        self._misuse.unread_comparisons += 1
+        self._operand = type(other)
+        self._misuse.comparisons[self._operand] += 1
+        self._misuse.unread_comparisons[self._operand] += 1
 
     def __bool__(self) -> bool:
         if not self._is_read:
             self._is_read = True
-            self._misuse.unread_comparisons -= 1
+            self._misuse.unread_comparisons[self._operand] -= 1
         return self._is_true
 
     def __repr__(self) -> str:
@@ -114,12 +116,12 @@ class NotAnArray:
     def __eq__(self, other: object) -> Any:
         if not isinstance(other, _OPERANDS):
             return NotImplemented
-        return Comparison(self, is_true=self is other)
+        return Comparison(self, other, is_true=self is other)
 
     def __ne__(self, other: object) -> Any:
         if not isinstance(other, _OPERANDS):
             return NotImplemented
-        return Comparison(self, is_true=self is not other)
+        return Comparison(self, other, is_true=self is not other)
 
     def __array_ufunc__(self, ufunc: np.ufunc, method: str, *inputs: Any, **options: Any) -> Any:
         name = ufunc.__name__

@@ -2,10 +2,14 @@
 
 from __future__ import annotations
 
+from collections import Counter
 from collections.abc import Iterator
-from dataclasses import dataclass
+from dataclasses import dataclass, field
 
 from simulator.diagnostics.messages import Diagnostic
+
+# A correct program leaves a few results unread, as when the run stops or a node crashes.
+MAX_UNREAD_FRACTION = 0.25
 
 WEIGHT_DECAY = (
     'For weight decay, write `g + wd * w.value`: `wd * w` counts as a fraction of a model, and so '
@@ -19,19 +23,24 @@ class Misuse:
 
     Attributes
     ----------
-    unread_comparisons : int
-        Number of results of ``vector == x`` that were never read. ``is True`` calls no method, so
-        an unread result is its only trace.
+    comparisons, unread_comparisons : Counter
+        Number of results of ``vector == x``, and of those that were never read. ``is True`` calls
+        no method, so an unread result is its only trace. They are counted by the type of x, so
+        that the many reads of ``vector in vectors`` do not hide it.
     has_decayed_change : bool
-        Whether the change of a model with running statistics still counted as a model.
+        Whether a `Node.model` got statistics that are `Statistics.is_decayed`.
     """
 
-    unread_comparisons: int = 0
+    comparisons: Counter[type] = field(default_factory=Counter)
+    unread_comparisons: Counter[type] = field(default_factory=Counter)
     has_decayed_change: bool = False
 
     def warnings(self) -> Iterator[str]:
         """Yield the warnings of a finished run."""
-        if self.unread_comparisons:
+        if any(
+            count > MAX_UNREAD_FRACTION * self.comparisons[operand]
+            for operand, count in self.unread_comparisons.items()
+        ):
             yield Diagnostic(
                 'A result of `==` or `!=` on a vector was never read. It is not a `bool`, so '
                 '`is True` and `is False` never hold. Wrap the comparison in `bool(...)`.',

@@ -95,6 +95,8 @@ class Statistics:
         For a mean of models, and its difference from their start: what all depend on.
     as_server_step : Statistics, optional
         For ``x - lr * (x - mean)``, the statistics that it gets if it becomes `Node.model`.
+    is_decayed : bool
+        Whether they come from a change that counts as a model, because it contains weight decay.
     """
 
     estimate: Any
@@ -111,6 +113,7 @@ class Statistics:
     pulls: int = 0
     shared: History | None = field(default=None, compare=False)
     as_server_step: Statistics | None = None
+    is_decayed: bool = False
 
     def scaled(self, factor: float) -> Statistics:
         """Return the statistics of a vector after the vector is multiplied by *factor*.
@@ -184,7 +187,10 @@ def _combine(function: Callable[..., Floats], inputs: Sequence[Statistics]) -> S
     is_sliced = all(statistics.is_sliced for statistics in inputs)
     seen = reduce(np.maximum, (statistics.seen for statistics in inputs))
     pulls = max(statistics.pulls for statistics in inputs)
-    return Statistics(estimate, 1.0, age, is_sliced=is_sliced, seen=seen, pulls=pulls)
+    is_decayed = any(statistics.is_decayed for statistics in inputs)
+    return Statistics(
+        estimate, 1.0, age, is_sliced=is_sliced, seen=seen, pulls=pulls, is_decayed=is_decayed
+    )
 
 
 def _combine_with_warning(

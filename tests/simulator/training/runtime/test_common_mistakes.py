@@ -65,6 +65,25 @@ def test_testing_a_comparison_with_is_warns(simulate):
     assert not simulate(inspecting(lambda v: bool(v != 0) is True)).warnings
 
 
+def test_a_search_in_a_list_does_not_hide_an_unread_comparison(simulate):
+    result = simulate(inspecting(lambda v: v in [v * 2] * 20 or (v != 0) is True))
+    assert 'never read' in str(result.warnings)
+
+
+def test_a_run_that_stops_before_a_comparison_is_read_does_not_warn(simulate):
+    @algorithm
+    def program(node):
+        momentum = 0
+        for _ in node.rounds():
+            is_first = momentum == 0
+            yield node.sleep(1)
+            gradient = yield node.all_reduce((yield node.gradient(node.model)))
+            momentum = gradient if is_first else 0.9 * momentum + gradient
+            node.apply(momentum)
+
+    assert not simulate(program, stop={'time': '6.5 s'}).warnings
+
+
 def test_a_comparison_can_be_sent_reported_and_sorted_like_a_bool(simulate):
     @algorithm
     def program(node):
