@@ -38,6 +38,8 @@ class Traits:
         The weights of the mixing matrix.
     spectral_gap : callable, optional
         See `ProtocolProperties`.
+    protocol : gossip protocol, optional
+        The protocol that the graphs of a changing overlay must fit.
     local_epochs : float, optional
         Passes over a worker's data that replace `local_steps` as the default of `Node.train`.
     sharded, center, notes_quorums, federated
@@ -68,6 +70,7 @@ class Traits:
     asynchronous: bool = False
     barrier: Barrier | None = None
     broadcasts_buffers: bool = False
+    protocol: Choice | None = None
 
 
 _KEYWORDS = {field.name: field.name for field in fields(Traits)} | {'centre': 'center'}

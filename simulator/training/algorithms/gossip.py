@@ -21,17 +21,12 @@ from simulator.training.declaration.algorithm import choose_programs
 from simulator.training.diagnosis.finished_run import FinishedRun
 from simulator.training.gossip import checks
 from simulator.training.gossip.waiting import warn_of_late_peers
-from simulator.training.gossip.weight_checks import (
-    warn_of_later_periods,
-    warn_of_sample_weights,
-    weights_of,
-)
+from simulator.training.gossip.weight_checks import warn_of_sample_weights, weights_of
 from simulator.training.runtime import Programs
 
 
 def _diagnose(run: FinishedRun, /, **options: Any) -> None:
     warn_of_late_peers(run)
-    warn_of_later_periods(run, **options)
     warn_of_sample_weights(run, **options)
 
 
@@ -88,7 +83,11 @@ def gossip(
        arXiv:1705.09056.
     """
     uses = protocol.properties.uses
-    traits = {'local_epochs': local_epochs, 'spectral_gap': protocol.properties.spectral_gap}
+    traits = {
+        'local_epochs': local_epochs,
+        'spectral_gap': protocol.properties.spectral_gap,
+        'protocol': protocol,
+    }
     if not protocol.context:  # it returns its programs
         programs: Programs = protocol()
         programs = replace(programs, settings={**traits, **programs.settings})

@@ -14,6 +14,7 @@ from simulator.training.experiment import Experiment
 from simulator.training.gossip.edge_weights import warn_of_edge_weights
 from simulator.training.gossip.mixing import uses_weights
 from simulator.training.gossip.neighbors import Neighborhood, first_round, neighborhood
+from simulator.training.gossip.weight_checks import PeriodCheck
 from simulator.training.options import Settings
 from simulator.training.run_info import RunInfo
 from simulator.training.runtime.execution.state import NodeState
@@ -36,6 +37,12 @@ class Neighbors:
         self._usage = usage
         self._of_period = lru_cache(maxsize=4)(self._build)  # peers may be a few rounds apart
         self._ids_are_indices = workers == tuple(range(len(workers)))  # as in most topologies
+        self.period_check: PeriodCheck | None = None
+        overlay, traits = settings.overlay, settings.traits
+        if traits.protocol and overlay and overlay.is_custom and settings.redraw_every:
+            self.period_check = PeriodCheck(
+                experiment.info, traits.protocol, traits.mixing, settings.redraw_every
+            )
 
     def graph(self, round_: int) -> Neighborhood:
         """Return the neighbor graph for round *round_* (1-based)."""
@@ -49,6 +56,8 @@ class Neighbors:
         near = neighborhood(experiment.info, overlay, experiment.cluster.seeds, period, weights)
         if period and overlay and overlay.is_custom and uses_weights(self._settings.traits.mixing):
             warn_of_edge_weights(near, weights, overlay)
+        if self.period_check:
+            self.period_check.record(near, period)
         if weights == 'samples':
             near = replace(near, samples=[len(shard) for shard in experiment.learning.shards])
         return replace(near, is_redrawn=bool(self._settings.redraw_every))

@@ -106,6 +106,24 @@ def test_a_late_period_warns_only_if_the_run_reaches_it(gossip, protocol, early,
         assert text.count(warning) == count
 
 
+def test_the_graphs_that_a_stateful_overlay_gave_the_run_are_checked(gossip):
+    calls = []
+
+    def overlay(peers, rng, period):
+        calls.append(period)
+        is_one_way = period == 2 and calls.count(2) == 1
+        return nx.DiGraph([(0, 1), (0, 2), (0, 3)]) if is_one_way else nx.cycle_graph(4)
+
+    _, text = gossip(overlay=overlay, redraw_every=1)
+    assert 'sums to 2.5' in text
+    assert [period for period in calls if period] == [1, 2, 3]
+
+
+def test_a_long_period_warns_under_a_time_limit(gossip):
+    _, text = gossip({'time': '5 ms'}, overlay=returning(LAZY_CYCLE, FAVORING), redraw_every=32)
+    assert text.count('sums to 2.5') == 1
+
+
 def test_matrices_that_never_connect_warn_under_a_time_limit(gossip):
     _, text = gossip({'time': '5 ms'}, overlay=returning(PAIRS[0]), redraw_every=1)
     assert 'peers 0 and 2 do not both reach each other' in text
