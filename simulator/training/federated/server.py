@@ -174,7 +174,10 @@ class Server:
                 f'server.average: Expected `{name}` in every update. Reply with `node.reply(task, '
                 f"'update', {name}=...)`, or pass the name of the vector that clients send."
             )
-        return (yield self._node.aggregate(updates, name, weights=self.weights(updates)))
+        mean = yield self._node.aggregate(updates, name, weights=self.weights(updates))
+        if len(updates) == 1 and isinstance(mean, Vector) and mean.statistics and mean.is_model():
+            mean.statistics = mean.statistics.as_mean()
+        return mean
 
     @property
     def _min_available(self) -> int:

@@ -159,6 +159,13 @@ def test_a_step_toward_a_mean_of_models_equals_the_server_optimizer(run, step, o
     assert_same_model(run(averaging_models(step, by_hand=by_hand)), expected)
 
 
+def test_a_step_toward_the_only_model_of_a_round_equals_the_server_optimizer(run):
+    [(mine, options)] = averaging_models(subtract_pseudo_gradient).items()
+    options |= {'clients_per_round': 1}
+    expected = run({'fedavg': options | {'server_optimizer': {'sgd': {'lr': 0.3}}}})
+    assert_same_model(run({mine: options}), expected)
+
+
 @pytest.mark.parametrize('pull', [lambda w, x: w - 0.2 * (w - x), lambda w, x: 0.8 * w + 0.2 * x])
 def test_the_center_of_elastic_averaging_is_a_mix(run, pull):
     def mix(node, mean):

@@ -135,6 +135,10 @@ class Statistics:
         """Return the statistics of a vector that is no longer a multiple of a model difference."""
         return replace(self, effect=Effect.STEP) if self.effect is Effect.PROGRESS else self
 
+    def as_mean(self) -> Statistics:
+        """Return the statistics of a round's only model, which stands for a mean of models."""
+        return replace(self, shared=self.shared or History(self.age, self.seen))
+
     def as_running(self) -> Statistics:
         """Replace the statistics of a batch by the running statistics after that batch."""
         if self.effect is not Effect.BATCH:
