@@ -228,3 +228,13 @@ class NamedValidationLoss(NamedLoss):
         logits = self(batch[0])
         self.log('largest', logits.max())
         self.log('val_loss', getattr(nn.functional, self.names[1])(logits, batch[1]).item())
+
+
+class LoggedLoss(NamedLoss):
+    def __init__(self, net, formula):
+        super().__init__(net, ['cross_entropy'])
+        self.formula = formula
+
+    def validation_step(self, batch, batch_idx):
+        loss = cross_entropy(self(batch[0]), batch[1])
+        self.log('val_loss', self.formula(self, loss, batch[1]))

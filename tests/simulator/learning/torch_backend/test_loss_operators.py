@@ -9,7 +9,7 @@ from bosphorus import Trainable
 
 torch = pytest.importorskip('torch', reason='for `make test-torch`')
 
-from tests.simulator.learning.torch_backend.programs import Net, scenario  # noqa: E402
+from tests.simulator.learning.torch_backend.programs import Net, run, scenario  # noqa: E402
 from tests.simulator.learning.torch_backend.test_loss_identity import is_ranked  # noqa: E402
 
 pytestmark = [
@@ -57,9 +57,12 @@ def with_loss(*arguments, collate=None, **options):
     return Trainable(module, step=lambda net, batch: net(*batch).mean(), collate=collate)
 
 
-def train(out, *models):
+def train(out, *models, rounds=1):
     variants = {f'variant {k}': {'learning': {'model': model}} for k, model in enumerate(models)}
-    study = scenario('all_reduce') | {'variants': variants, 'compare': {'by': 'final_loss'}}
+    study = scenario('all_reduce', rounds=rounds) | {
+        'variants': variants,
+        'compare': {'by': 'final_loss'},
+    }
     return bosphorus.run(study, out=out, progress=False)
 
 
@@ -71,7 +74,19 @@ def hinge(margin):
     return lambda a, b: (margin + a - a.gather(1, b[:, None])).relu().mean()
 
 
+def mixed(combine):
+    return lambda a, b: combine(functional.cross_entropy(a, b), functional.multi_margin_loss(a, b))
+
+
+def weighted(first, second):
+    return mixed(lambda a, b: first * a + second * b)
+
+
 CRITERIA = {
+    'swapped coefficients': [weighted(0.25, 0.75), weighted(0.75, 0.25)],
+    'swapped tensors': [weighted(*torch.tensor(pair)) for pair in ([0.2, 0.8], [0.8, 0.2])],
+    'swapped signs': [mixed(lambda a, b: a - b), mixed(lambda a, b: b - a)],
+    'item': [mixed(lambda a, b: a + b.item()), mixed(lambda a, b: a + b.exp().item())],
     'class': [nn.CrossEntropyLoss(), nn.MultiMarginLoss()],
     'option': [nn.CrossEntropyLoss(label_smoothing=value) for value in (0.1, 0.2)],
     'class weights': [nn.CrossEntropyLoss(torch.tensor([1.0, 1.0, last])) for last in (2, 3)],
@@ -134,3 +149,85 @@ def test_lightning_modules_are_compared_by_their_test_loss(tmp_path, first, seco
 
     train(tmp_path, build(Net(), first), build(Residual(), second))
     assert is_ranked(tmp_path) == expected
+
+
+class Annealed(WithLoss):
+    def __init__(self, net, clock, slope):
+        super().__init__(net, functional.cross_entropy)
+        self.clock = clock
+        self.slope = slope
+        self.steps = 0
+        self.register_buffer('factor', torch.zeros(()))
+
+    def forward(self, inputs, labels):
+        if self.training:
+            self.steps += 1
+            self.factor += self.slope
+        factors = {
+            'round': self.slope * (bosphorus.current_round() - 1),
+            'attribute': self.slope * self.steps,
+            'buffer': self.factor,
+        }
+        return (1 + factors[self.clock]) * super().forward(inputs, labels)
+
+
+@pytest.mark.parametrize('slope', [0.25, 0.5])
+@pytest.mark.parametrize('clock', ['round', 'attribute', 'buffer'])
+def test_annealed_losses_are_ranked_only_with_one_schedule(tmp_path, clock, slope):
+    modules = Annealed(Net(), clock, 0.25), Annealed(Residual(), clock, slope)
+    models = [Trainable(module, step=lambda net, batch: net(*batch)) for module in modules]
+    train(tmp_path, *models, rounds=3)
+    assert is_ranked(tmp_path) == (slope == 0.25)
+
+
+def logging_loss(net, formula):
+    modules = pytest.importorskip('tests.simulator.learning.torch_backend.lightning_modules')
+    return modules.LoggedLoss(net, formula)
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize('slope', [1, 2])
+def test_a_validation_loss_is_compared_in_the_last_epoch(tmp_path, slope):
+    first = logging_loss(Net(), lambda net, loss, _: loss * (1 + net.current_epoch))
+    second = logging_loss(Residual(), lambda net, loss, _: loss * (1 + slope * net.current_epoch))
+    train(tmp_path, first, second, rounds=3)
+    assert is_ranked(tmp_path) == (slope == 1)
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize(
+    ('formula', 'cause'),
+    [
+        (lambda net, loss, labels: 2 * loss.item(), 'outside PyTorch'),
+        (lambda net, loss, labels: 2 * float(loss.numpy()), 'outside PyTorch'),
+        (lambda net, loss, labels: loss * labels.topk(12).values[0], 'fails on a trial batch'),
+        (lambda net, loss, labels: (2 * loss).item(), None),
+    ],
+)
+def test_a_loss_that_cannot_be_traced_gives_a_warning(formula, cause):
+    messages = str(run('all_reduce', logging_loss(Net(), formula), workers=2).warnings)
+    assert cause in messages if cause else 'may rank' not in messages
+
+
+def test_trials_change_neither_results_nor_the_users_state(tmp_path, monkeypatch):
+    def observe(folder):
+        calls = []
+
+        def step(net, batch):
+            calls.append(net.training)
+            return net(batch[0] + torch.randn_like(batch[0]), batch[1])
+
+        torch.manual_seed(0)
+        module = Annealed(Residual(), 'attribute', 0.25)
+        results = train(tmp_path / folder, Trainable(module, step=step), rounds=3)
+        [loss] = results.totals().to_dict()['test_loss']
+        return loss, calls, module.steps, torch.rand(()).item()
+
+    with torch.random.fork_rng():
+        traced = observe('traced')
+        package = 'simulator.learning.torch_backend.modules'
+        monkeypatch.setattr(
+            f'{package}.scoring.evaluation.Evaluator.hash_operators', lambda *_: None
+        )
+        monkeypatch.setattr(f'{package}.model.TorchModel.hash_changed_loss', lambda *_: None)
+        assert observe('untraced') == traced

@@ -45,8 +45,9 @@ from simulator.learning.torch_backend.modules.scoring.batch_means import (
     rows_of,
     weighted_mean,
 )
-from simulator.learning.torch_backend.modules.scoring.loss_operators import LossOperators
+from simulator.learning.torch_backend.modules.scoring.loss_operators import LossOperators, LossTrace
 from simulator.learning.torch_backend.modules.scoring.validation import Validation
+from simulator.learning.torch_backend.seeding import seeded
 
 Score = Callable[[Any, Any], Any]
 """A function of the outputs and the targets, or of the module and a step's batch."""
@@ -67,6 +68,8 @@ class Evaluator:
     decision : Decision, optional
         None if the outputs give no accuracy.
     has_accuracy : bool
+    has_inner_loss : bool
+        Whether the module may compute some of the loss.
     is_mean : bool
         False if the loss is known not to be a weighted mean over samples or targets.
     forward : (InputFormat, Objective)
@@ -81,6 +84,11 @@ class Evaluator:
         self._largest_batch = largest_batch
         self._confirmations = 0
         self._needs_training_mode = False
+        self._has_logged_loss = False
+        returns_logits = getattr(template.outputs, 'ndim', 0) > 1
+        self.has_inner_loss = objective.is_custom and (
+            template.loss_reads_module or not returns_logits
+        )
         with template.scratch() as module, device.torch.no_grad():
             self.decision = find_decision(module.eval(), inputs, objective, template.outputs)
             if objective.is_custom:
@@ -100,34 +108,39 @@ class Evaluator:
 
     def hash_operators(self, template: Template) -> str | None:
         """Hash the operators of the test loss, if the module may compute some of it."""
-        returns_logits = getattr(template.outputs, 'ndim', 0) > 1
-        if not self._objective.is_custom or (returns_logits and not template.loss_reads_module):
+        if not self.has_inner_loss:
             return None
+        with template.scratch() as module, self._device.torch.no_grad():
+            return self.trace_loss(module.eval(), to_tensor).digest
+
+    def trace_loss(self, module: Any, upload: Callable[..., Any]) -> LossTrace:
+        """Follow the operators of the test loss in a trial evaluation."""
         with (
-            template.scratch() as module,
-            self._device.torch.no_grad(),
+            seeded(0),
             collect_warnings(propagate=False),
             warnings.catch_warnings(action='ignore'),
-            suppress(Exception),  # the run's first evaluation reports it
+            suppress(Exception),  # the user's code may need a larger batch
         ):
-            return self._trace_loss(module.eval(), self._inputs.trial())
-        return None
+            return self._trace_batch(module, self._inputs.trial(), upload)
+        return LossTrace()
 
-    def _trace_loss(self, module: Any, samples: Samples) -> str:
-        batch = self._inputs.batch(samples)
-        targets = to_tensor(convert_targets(samples.targets))
+    def _trace_batch(self, module: Any, samples: Samples, upload: Callable[..., Any]) -> LossTrace:
+        batch = self._inputs.batch(samples, upload)
+        targets = upload(convert_targets(samples.targets))
         # The validation loop may modify its batch, and then log no loss.
-        validation_batches = [(self._inputs.batch(samples), len(targets))]
+        validation_batches = [(self._inputs.batch(samples, upload), len(targets))]
         operators = LossOperators([batch, targets, validation_batches])
         with operators.recording(module):
             loss = None
             if self._validates:
                 loss = Validation(module, validation_batches, self.forward, None).loss
+            if loss is None and self._has_logged_loss:
+                return LossTrace()
             if self._inputs.step is None:
                 loss = self._objective(self._inputs.forward(module, batch), targets)
             elif loss is None:
                 loss = self._step_loss(module, batch)
-            return operators.digest(as_number(loss))
+            return operators.trace(as_number(loss))
 
     def _step_changes_inputs(self, module: Any) -> bool:
         """Return whether `training_step` gives the layers other inputs than `forward` alone."""
@@ -192,6 +205,7 @@ class Evaluator:
         batches = self._inputs.sized_batches(samples, size, self._device.evaluation_tensor)
         validation = Validation(module, batches, self.forward, self.decision)
         loss, accuracy = validation.loss, validation.accuracy()
+        self._has_logged_loss |= loss is not None
         if self.decision is not None and math.isnan(accuracy):  # the loop gave no outputs
             step_loss, *scores = self._score_batches(module, samples, size, self.decision)
             return step_loss if loss is None else loss, scores[0], scores[1]

@@ -6,13 +6,14 @@ operators form a set, so that a penalty per layer is the same loss at every dept
 
 from __future__ import annotations
 
-import math
 import re
 import sys
 from collections.abc import Iterator
 from contextlib import ExitStack, contextmanager
 from hashlib import sha256
 from typing import Any, Literal, NamedTuple
+
+import numpy as np
 
 from simulator.host.torch_internals import intercept_operators, tree_leaves
 from simulator.learning.data.library_types import is_graph
@@ -33,6 +34,23 @@ class _Origin(NamedTuple):
 
     role: Role
     terms: frozenset[str] = frozenset()
+
+
+class LossTrace(NamedTuple):
+    """The hash of a loss's operators, and whether they account for its value."""
+
+    digest: str | None = None
+    is_complete: bool = False
+
+    def describe_gap(self) -> str:
+        """Return the warning about an incomplete trace."""
+        effect = 'so a report may rank it against a different loss'
+        if self.digest is None:
+            return f'The test loss fails on a trial batch, {effect}. Let it accept any small batch.'
+        return (
+            f'The test loss is computed outside PyTorch, {effect}. Compute it on tensors, '
+            'without `item` or NumPy.'
+        )
 
 
 class LossOperators:
@@ -56,12 +74,15 @@ class LossOperators:
             stack.enter_context(intercept_operators(self._run))
             yield
 
-    def digest(self, loss: float) -> str:
+    def trace(self, loss: float) -> LossTrace:
         """Hash the terms of *loss*, or those of all numbers if Python has computed it from them."""
-        numbers = {key: terms for key, (role, terms) in self._numbers.items() if role == 'loss'}
-        equal = [terms for number, terms in numbers.items() if math.isclose(number, loss)]
-        terms = frozenset[str]().union(*equal or numbers.values())
-        return sha256(repr(sorted(terms)).encode()).hexdigest()
+        equal = [
+            origin
+            for number, origin in self._numbers.items()
+            if origin.role != 'constant' and np.isclose(number, loss, 1e-7, 0, equal_nan=True)
+        ]
+        losses = [terms for role, terms in equal or self._numbers.values() if role == 'loss']
+        return LossTrace(_hash_terms(frozenset[str]().union(*losses)), bool(equal))
 
     def _tensors(self, tree: Any) -> list[Tensor]:
         return [leaf for leaf in tree_leaves(tree) if isinstance(leaf, self._torch.Tensor)]
@@ -71,7 +92,7 @@ class LossOperators:
             return self._origins[id(tensor)][1]
         if isinstance(tensor, self._torch.nn.Parameter):
             return _Origin('weights')
-        if tensor.ndim > 1 or is_sparse(tensor) or not tensor.is_floating_point():
+        if tensor.ndim > 1 or is_sparse(tensor) or (tensor.ndim and not tensor.is_floating_point()):
             return _Origin('constant')
         return _Origin('constant', frozenset({repr(tensor.tolist())}))  # such as class weights
 
@@ -91,7 +112,10 @@ class LossOperators:
         numbers = [float(value) for value in values if type(value) in (int, float)]
         terms = set()
         if name not in _LAYOUT and not getattr(operator, 'is_view', False):
-            terms.add(f'{name}{[number for number in numbers if not self._is_result(number)]}')
+            constants = [number for number in numbers if not self._is_result(number)]
+            operands = [origin for origin, axes in sources if origin.role != 'constant' or not axes]
+            terms.add(_describe_operator(name, constants, operands))
+            terms.update(*(self._numbers[key].terms for key in filter(self._is_result, numbers)))
         for tensor in self._tensors(result):
             role = _role_of(name, numbers, sources, is_scalar=not tensor.ndim)
             # A constant array that meets the weights, such as a copy of them, has their shape.
@@ -108,6 +132,24 @@ class LossOperators:
         """Return whether a number has come from `item`. A round one may be equal by chance."""
         is_computed = self._numbers.get(number, _Origin('constant')).role != 'constant'
         return is_computed and round(number, 4) != number
+
+
+def _hash_terms(terms: frozenset[str]) -> str:
+    return sha256(repr(sorted(terms)).encode()).hexdigest()
+
+
+def _describe_operator(name: str, constants: list[float], operands: list[_Origin]) -> str:
+    """Return a term that ties a coefficient or a sign to the operand that it applies to.
+
+    That is the last one. The first may be a running total, whose terms would grow with the depth.
+    """
+    variables = [terms for role, terms in operands if role != 'constant']
+    is_sum = name == 'add' and not any(constants)
+    is_combination = len(variables) > 1 and not constants and name not in ('sub', 'div')
+    if is_sum or is_combination or not variables:
+        return f'{name}{constants}'
+    factors = [terms for role, terms in operands if role == 'constant' and name in ('mul', 'div')]
+    return f'{name}{constants}{_hash_terms(variables[-1].union(*factors))}'
 
 
 def _role_of(
