@@ -231,3 +231,28 @@ def test_trials_change_neither_results_nor_the_users_state(tmp_path, monkeypatch
         )
         monkeypatch.setattr(f'{package}.model.TorchModel.hash_changed_loss', lambda *_: None)
         assert observe('untraced') == traced
+
+
+class TwoHeads(nn.Module):
+    def __init__(self, width, first, second):
+        super().__init__()
+        self.heads = nn.Sequential(nn.Linear(6, width), nn.Linear(width, 6))
+        self.first = first
+        self.second = second
+
+    def forward(self, inputs, labels):
+        a, b = (functional.cross_entropy(head, labels) for head in self.heads(inputs).chunk(2, 1))
+        return self.first * a + self.second * b
+
+
+def frozen(value):
+    return nn.Parameter(torch.tensor(value), requires_grad=False)
+
+
+@pytest.mark.parametrize('store', [float, frozen])
+@pytest.mark.parametrize(('weights', 'ranked'), [((0.25, 0.75), True), ((0.75, 0.25), False)])
+def test_the_weights_of_two_heads_belong_to_the_loss(tmp_path, store, weights, ranked):
+    modules = TwoHeads(4, store(0.25), store(0.75)), TwoHeads(8, *map(store, weights))
+    models = [Trainable(module, step=lambda net, batch: net(*batch)) for module in modules]
+    train(tmp_path, *models)
+    assert is_ranked(tmp_path) == ranked

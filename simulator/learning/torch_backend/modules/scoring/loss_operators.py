@@ -8,6 +8,7 @@ from __future__ import annotations
 
 import re
 import sys
+from collections import Counter
 from collections.abc import Iterator
 from contextlib import ExitStack, contextmanager
 from hashlib import sha256
@@ -60,6 +61,7 @@ class LossOperators:
         self._torch: Any = sys.modules['torch']
         self._origins: dict[int, tuple[Tensor, _Origin]] = {}  # the tensor keeps its id unique
         self._numbers: dict[float, _Origin] = {}  # the results of `item` and `float`
+        self._criterion_calls = Counter[str]()
         for leaf in tree_leaves(batches):
             for tensor in self._tensors(leaf.to_dict() if is_graph(leaf) else leaf):
                 self._origins[id(tensor)] = tensor, _Origin('data')
@@ -90,7 +92,8 @@ class LossOperators:
     def _origin(self, tensor: Tensor) -> _Origin:
         if id(tensor) in self._origins:
             return self._origins[id(tensor)][1]
-        if isinstance(tensor, self._torch.nn.Parameter):
+        is_coefficient = not tensor.ndim and not tensor.requires_grad
+        if isinstance(tensor, self._torch.nn.Parameter) and not is_coefficient:
             return _Origin('weights')
         if tensor.ndim > 1 or is_sparse(tensor) or (tensor.ndim and not tensor.is_floating_point()):
             return _Origin('constant')
@@ -111,6 +114,9 @@ class LossOperators:
         values = *arguments, *options.values()
         numbers = [float(value) for value in values if type(value) in (int, float)]
         terms = set()
+        if _CRITERION.search(name):  # tells two heads with the same criterion apart
+            self._criterion_calls[name] += 1
+            terms.add(f'{name} {self._criterion_calls[name]}')
         if name not in _LAYOUT and not getattr(operator, 'is_view', False):
             constants = [number for number in numbers if not self._is_result(number)]
             operands = [origin for origin, axes in sources if origin.role != 'constant' or not axes]
