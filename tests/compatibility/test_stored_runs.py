@@ -16,6 +16,7 @@ from analysis.compare import compare
 from analysis.groups import differences, flatten, group, split_superseded
 from analysis.load import load, read_run
 from analysis.metrics import bus_bandwidth, curve
+from analysis.metrics.traffic import by_link
 from analysis.report import write
 from simulator.cli import main
 from simulator.compatibility import format5_options
@@ -340,6 +341,15 @@ def test_a_script_with_graphs_gives_its_stored_results(releases, tmp_path):
     assert repeated.keys() == stored.keys() == {'overlay', 'topology', 'array'}
     for variant, run in stored.items():
         assert_same_results(run, repeated[variant])
+
+
+def test_link_utilization_of_a_stored_run_follows_from_its_traffic(release):
+    run = first_run(release, 'all_reduce')
+    fullest = by_link(run).iloc[0]
+    transmit_seconds = 8 * fullest['bytes'] / fullest['bandwidth_bps']
+    assert transmit_seconds > 0
+    expected = transmit_seconds / run.summary['simulated_seconds']
+    assert fullest['utilisation'] == pytest.approx(expected)
 
 
 def test_stored_warnings_load_under_both_names(releases):
