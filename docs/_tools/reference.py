@@ -132,7 +132,9 @@ def generated_files():
 
 def page(title, *blocks):
     """Return a page with the notice that it is generated."""
-    return join([f'# {title}', GENERATED, *blocks]) + '\n'
+    text = join([f'# {title}', GENERATED, *blocks]) + '\n'
+    # `docstring` escapes all asterisks, also those of bold text.
+    return re.sub(r'(?<= )\\\*\\\*(\w[^*\n]*\w)\\\*\\\*', r'**\1**', text)
 
 
 def warnings_page():
