@@ -6,13 +6,13 @@ from math import nan
 from statistics import fmean
 from typing import Final, NamedTuple
 
+from analysis.arrangement.groups import Group
 from analysis.causes import plans
 from analysis.causes.attribution import CAUSES
 from analysis.causes.places import label_cause
 from analysis.causes.selection import bottlenecks, costly_part, saving
 from analysis.causes.split import Split, count_rounds, split_rounds
 from analysis.causes.work import bubble_fraction
-from analysis.groups import Group
 from analysis.metrics.tasks import fault_options
 
 _DOMINANT: Final = 0.5  # fraction of the time from which one part is named alone

@@ -14,8 +14,8 @@ from analysis.causes.attribution import (
     trains_by_epochs,
 )
 from analysis.causes.split import MAX_SEEDS, RunSplit, Split
-from analysis.load import Run
-from analysis.text import join_items
+from analysis.reading.load import Run
+from analysis.wording.text import join_items
 from simulator.results.metric_names import builtin_results
 
 _MOST: Final = 0.7  # fraction of a cause's time that a named place must account for

@@ -6,8 +6,8 @@ from collections.abc import Sequence
 from statistics import fmean
 from typing import Final, NamedTuple
 
+from analysis.arrangement.groups import Group
 from analysis.figures.parallelism import STEP_PARTS, mean_parts
-from analysis.groups import Group
 
 _LARGE: Final = 0.45  # of the gap between two plans, from which failures decide it
 _VISIBLE: Final = 0.05  # of a step, from which failures matter

@@ -5,7 +5,7 @@ from __future__ import annotations
 from pathlib import Path
 
 from analysis.files import replacing, to_csv
-from analysis.load import Run
+from analysis.reading.load import Run
 from simulator.results import traces
 
 

@@ -8,13 +8,13 @@ import numpy as np
 from matplotlib.axes import Axes
 from numpy.typing import NDArray
 
+from analysis.arrangement.groups import Group
 from analysis.figures.cells import cells
 from analysis.figures.marks import mark
 from analysis.figures.style import INK, MUTED, USE_COLOURS, look
-from analysis.groups import Group
 from analysis.metrics.quorums import Membership, Spread
 from analysis.metrics.robustness import resilience
-from analysis.text import number
+from analysis.wording.text import number
 
 _MAX_ARROW_LENGTH = 1.5  # maximum arrow length, relative to the gradient norm
 

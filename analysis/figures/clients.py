@@ -9,6 +9,7 @@ from matplotlib.axes import Axes
 from matplotlib.colors import LinearSegmentedColormap
 from numpy.typing import NDArray
 
+from analysis.arrangement.groups import Group
 from analysis.figures.marks import mark, trace
 from analysis.figures.style import (
     PAPER,
@@ -19,7 +20,6 @@ from analysis.figures.style import (
     measure,
     spans_decades,
 )
-from analysis.groups import Group
 from analysis.metrics.clients import (
     client_accuracies,
     deltas,
@@ -27,8 +27,8 @@ from analysis.metrics.clients import (
     label_counts,
     updates_per_client,
 )
-from analysis.scored_data import with_actual_data
-from analysis.text import at_delta
+from analysis.values.scored_data import with_actual_data
+from analysis.wording.text import at_delta
 
 MAX_POINTS = 100  # per line
 MAX_CLASS_TICKS = 12

@@ -7,8 +7,8 @@ from typing import Any, Final
 from matplotlib.axes import Axes
 
 from analysis.figures.style import measure
-from analysis.load import Run
 from analysis.metrics import first_call
+from analysis.reading.load import Run
 
 STEPS: Final = 16
 """Maximum number of ranks in a step diagram."""

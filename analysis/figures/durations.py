@@ -11,6 +11,7 @@ from matplotlib.axes import Axes
 from matplotlib.ticker import NullLocator
 from numpy.typing import NDArray
 
+from analysis.arrangement.groups import Group
 from analysis.figures.lanes import draw_shapes
 from analysis.figures.marks import mark, trace
 from analysis.figures.style import (
@@ -22,7 +23,6 @@ from analysis.figures.style import (
     name_ticks,
     spans_decades,
 )
-from analysis.groups import Group
 from analysis.metrics.latency import payload_latency
 from analysis.metrics.rounds import longest_round, round_seconds
 

@@ -9,12 +9,12 @@ from typing import Final
 import numpy as np
 from matplotlib.axes import Axes
 
+from analysis.arrangement.groups import Group
 from analysis.figures.marks import mark
 from analysis.figures.style import MUTED, look
-from analysis.groups import Group
-from analysis.load import Run
 from analysis.metrics.curves import curve, curve_points
 from analysis.metrics.events import Event, scheduled_events, unscheduled_outages
+from analysis.reading.load import Run
 
 MAX_EVENTS: Final = 6
 """Number of events per variant above which their marks would hide the curves."""

@@ -8,9 +8,9 @@ import numpy as np
 from matplotlib.axes import Axes
 from matplotlib.ticker import MaxNLocator
 
+from analysis.arrangement.groups import Group
 from analysis.figures.marks import trace
 from analysis.figures.style import literal, look, measure
-from analysis.groups import Group
 from analysis.metrics.layers import Moment, layer_norms
 
 

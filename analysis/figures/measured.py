@@ -11,8 +11,8 @@ from matplotlib.axes import Axes
 from matplotlib.patches import Patch, Rectangle
 from numpy.typing import ArrayLike, NDArray
 
-from analysis import grammar
-from analysis.design import Condition, Design
+from analysis.arrangement.design import Condition, Design
+from analysis.arrangement.groups import Group
 from analysis.figures.marks import mark, trace
 from analysis.figures.shades import Shades, shades
 from analysis.figures.style import (
@@ -28,11 +28,11 @@ from analysis.figures.style import (
     name_rows,
     spans_decades,
 )
-from analysis.groups import Group
-from analysis.measures import Criterion
-from analysis.ranges import expected_range
-from analysis.text import Kind, quantity, wrap_label
-from analysis.verdict import Crossing, select_crossovers
+from analysis.ranking.measures import Criterion
+from analysis.ranking.ranges import expected_range
+from analysis.ranking.verdict import Crossing, select_crossovers
+from analysis.wording import grammar
+from analysis.wording.text import Kind, quantity, wrap_label
 
 _BAND_ALPHA = 0.14
 _TICKS = 8  # maximum number of individually labeled values on an axis

@@ -9,12 +9,12 @@ import pandas as pd
 from matplotlib.axes import Axes
 from matplotlib.collections import LineCollection
 
+from analysis.arrangement.groups import Group
 from analysis.figures.bends import route_links
 from analysis.figures.style import INK, MUTED, PAPER, USE_COLOURS
-from analysis.groups import Group
-from analysis.load import Run
 from analysis.metrics import by_link
 from analysis.metrics.rates import TIE, fullest_link
+from analysis.reading.load import Run
 from simulator.results.metric_names import builtin_results
 
 EDGES: Final = 1200

@@ -8,10 +8,10 @@ from typing import Final
 import numpy as np
 from matplotlib.axes import Axes
 
+from analysis.arrangement.groups import Group
 from analysis.figures.marks import mark
 from analysis.figures.style import ACTIVITY_COLOURS, INK, VARIANT_COLOURS, measure, name_rows
-from analysis.groups import Group
-from analysis.text import Kind, quantity, share
+from analysis.wording.text import Kind, quantity, share
 
 Parts = Mapping[str, tuple[str, str]]
 """The label and color of each component."""

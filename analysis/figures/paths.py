@@ -8,6 +8,7 @@ from typing import Any, Final
 import numpy as np
 from matplotlib.axes import Axes
 
+from analysis.arrangement.groups import Group
 from analysis.causes.attribution import CAUSES
 from analysis.causes.split import Split, format_count
 from analysis.figures.marks import mark
@@ -19,11 +20,10 @@ from analysis.figures.style import (
     measure,
     name_rows,
 )
-from analysis.groups import Group
-from analysis.measures import run_target
 from analysis.metrics import call_seconds
-from analysis.scored_data import common_column
-from analysis.text import count, quantity, share
+from analysis.ranking.measures import run_target
+from analysis.values.scored_data import common_column
+from analysis.wording.text import count, quantity, share
 
 CALL_PARTS: Final = {'transfer': 'fullest link transmits', 'wait': 'latency and waiting'}
 """The parts of a collective call, by the activity whose color they have."""

@@ -7,9 +7,9 @@ from typing import Any
 
 from matplotlib.axes import Axes
 
+from analysis.arrangement.groups import Group
 from analysis.figures.marks import mark, trace
 from analysis.figures.style import line_style, literal, look, measure, spans_decades
-from analysis.groups import Group
 from analysis.metrics.curves import band
 from analysis.metrics.search import search
 

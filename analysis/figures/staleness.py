@@ -9,11 +9,11 @@ from typing import Final
 import numpy as np
 from matplotlib.axes import Axes
 
+from analysis.arrangement.groups import Group
 from analysis.figures.lanes import draw_shapes
 from analysis.figures.marks import trace
 from analysis.figures.nodes import node_ticks
 from analysis.figures.style import PAPER, line_style, literal, look, measure
-from analysis.groups import Group
 from analysis.metrics import staleness
 from analysis.metrics.spread import staleness_by_worker
 

@@ -9,11 +9,11 @@ import numpy as np
 from matplotlib.axes import Axes
 from numpy.typing import NDArray
 
+from analysis.arrangement.groups import Group
 from analysis.figures.marks import trace
 from analysis.figures.style import literal, look, measure, spans_decades
-from analysis.groups import Group
 from analysis.metrics import by_link, simulated_seconds
-from analysis.text import Kind
+from analysis.wording.text import Kind
 
 HOSTS: Final = 64
 """Maximum number of individual hosts or links; more are averaged into this many bins."""

@@ -10,7 +10,7 @@ from matplotlib.axes import Axes
 
 from analysis.figures.marks import mark
 from analysis.figures.style import MUTED, beside, look, measure, name_rows
-from analysis.text import Kind
+from analysis.wording.text import Kind
 
 
 class Bar(NamedTuple):

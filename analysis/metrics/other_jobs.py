@@ -7,8 +7,8 @@ from typing import Any
 import numpy as np
 from numpy.typing import NDArray
 
-from analysis.load import Run
 from analysis.metrics.cache import once
+from analysis.reading.load import Run
 
 
 @once

@@ -8,9 +8,9 @@ from typing import NamedTuple
 import numpy as np
 from numpy.typing import ArrayLike, NDArray
 
-from analysis.groups import Group
+from analysis.arrangement.groups import Group
 from analysis.metrics.curves import final, simulated_seconds
-from analysis.statistics import estimate
+from analysis.ranking.statistics import estimate
 
 
 def efficient(costs: ArrayLike) -> NDArray[np.bool_]:

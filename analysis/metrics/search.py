@@ -4,9 +4,9 @@ from __future__ import annotations
 
 import pandas as pd
 
-from analysis.load import Run
 from analysis.metrics.cache import once
 from analysis.metrics.curves import curve
+from analysis.reading.load import Run
 
 TIME_COLUMNS = ['best_seconds', 'trial_seconds']
 

@@ -13,11 +13,11 @@ from typing import Any, Final
 
 from markupsafe import Markup
 
+from analysis.arrangement.groups import Group
 from analysis.files import replacing
-from analysis.groups import Group
 from analysis.player.scene import can_be_watched, end_of, scene, tempo
 from analysis.report.render.template import script, template
-from analysis.text import quantity
+from analysis.wording.text import quantity
 from simulator.diagnostics.errors import RunFolderError
 from simulator.results.traces import SWITCH_SUM
 

@@ -23,6 +23,7 @@ from matplotlib.textpath import TextPath
 from matplotlib.transforms import Affine2D
 from PIL import Image
 
+from analysis.arrangement.groups import Group
 from analysis.figures.style import (
     ACTIVITY_COLOURS,
     INK,
@@ -32,10 +33,9 @@ from analysis.figures.style import (
     use_report_style,
 )
 from analysis.files import replacing
-from analysis.groups import Group
 from analysis.metrics import round_ends
 from analysis.player.scene import SIZE, end_of, on_their_way, scene, tempo
-from analysis.text import kind_of, quantity
+from analysis.wording.text import kind_of, quantity
 from simulator.diagnostics.errors import RunFolderError
 
 _ACTIVITIES: Final = {

@@ -13,10 +13,10 @@ import numpy as np
 import pandas as pd
 import pyarrow.compute as pc
 
-from analysis.load import Run
 from analysis.metrics import curve, round_ends, simulated_seconds, whole
 from analysis.metrics.routes import promises, routes
-from analysis.text import join_items
+from analysis.reading.load import Run
+from analysis.wording.text import join_items
 from simulator.diagnostics.errors import RunFolderError
 from simulator.diagnostics.notices import plural
 

@@ -11,16 +11,16 @@ from typing import Final, cast
 
 from matplotlib.axes import Axes
 
-from analysis.design import arrange
-from analysis.factors import find_factors
+from analysis.arrangement.design import arrange
+from analysis.arrangement.factors import find_factors
+from analysis.arrangement.groups import Group, group
 from analysis.figures import along
 from analysis.figures.curves import CurveAxis, extent, learning
 from analysis.figures.style import MUTED, literal, use_report_style
-from analysis.groups import Group, group
-from analysis.load import Run
-from analysis.measures import Criterion, applies
 from analysis.metrics import AXES
 from analysis.metrics.curves import ALL_AXES, curve, recorded_metrics
+from analysis.ranking.measures import Criterion, applies
+from analysis.reading.load import Run
 from analysis.report.figures.details import requested_figure
 from analysis.report.figures.main_figure import answer
 from analysis.report.figures.panels import HALF, Figure, Panel
@@ -34,7 +34,7 @@ from analysis.report.render.files import (
 )
 from analysis.report.render.page import main_figure
 from analysis.report.study import Study
-from analysis.text import wrap_label
+from analysis.wording.text import wrap_label
 from simulator.diagnostics.errors import BosphorusError, must_be_known
 
 _RATES: Final = 'traffic between hosts, `record.links`, and runs of version 0.9.0 or later'

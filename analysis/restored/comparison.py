@@ -5,11 +5,11 @@ from __future__ import annotations
 from collections.abc import Callable, Sequence
 from functools import partial
 
-from analysis.groups import Group
-from analysis.load import Run
+from analysis.arrangement.groups import Group
 from analysis.metrics import area, final, simulated_seconds
+from analysis.reading.load import Run
 from analysis.restored.targets import Target, reach
-from analysis.scored_data import common_curve
+from analysis.values.scored_data import common_curve
 
 FORMER_NAMES = {'time_to_target': 'seconds_to_target', 'bytes_sent': 'bytes'}
 """The `figure` column's name for the measures that were renamed."""

@@ -1,7 +1,7 @@
-"""Members that `Design` had before its wording moved to `analysis.grammar`."""
+"""Members that `Design` had before its wording moved to `analysis.wording.grammar`."""
 
-from analysis import grammar
-from analysis.design import Design
+from analysis.arrangement.design import Design
+from analysis.wording import grammar
 
 axis_noun = property(grammar.axis_noun)
 csv_names = property(grammar.csv_names)

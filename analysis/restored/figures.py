@@ -21,7 +21,6 @@ from analysis.figures.style import (
     spans_decades,
 )
 from analysis.figures.traffic import plot_descending
-from analysis.load import Run
 from analysis.metrics import (
     AXES,
     ON_PATH,
@@ -34,14 +33,15 @@ from analysis.metrics import (
     predictions,
 )
 from analysis.metrics.critical import mean_round_seconds
+from analysis.reading.load import Run
 from analysis.restored.targets import Target, reach
 from analysis.restored.utilization import use_over_time
-from analysis.text import Kind, quantity
+from analysis.wording.text import Kind, quantity
 
 if TYPE_CHECKING:
     from matplotlib.axes import Axes
 
-    from analysis.groups import Group
+    from analysis.arrangement.groups import Group
     from analysis.metrics.curves import Axis
     from analysis.restored.series import Series
 

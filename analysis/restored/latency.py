@@ -8,9 +8,9 @@ import numpy as np
 import pandas as pd
 from matplotlib.axes import Axes
 
+from analysis.arrangement.groups import Group
 from analysis.figures.marks import trace
 from analysis.figures.style import add_legend, line_style, literal, measure, spans_decades
-from analysis.groups import Group
 from analysis.metrics import PARTS, latency
 
 

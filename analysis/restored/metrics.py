@@ -8,9 +8,9 @@ import numpy as np
 import pandas as pd
 import pyarrow.compute as pc
 
-from analysis.load import Run
 from analysis.metrics.spread import by_device
-from analysis.statistics import Floats, paired_values
+from analysis.ranking.statistics import Floats, paired_values
+from analysis.reading.load import Run
 
 
 def spans_until(run: Run, seconds: float) -> pd.DataFrame:

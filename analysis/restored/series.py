@@ -7,8 +7,8 @@ from contextlib import suppress
 from dataclasses import dataclass
 from typing import Any
 
-from analysis.groups import Group, setting
-from analysis.text import Kind
+from analysis.arrangement.groups import Group, setting
+from analysis.wording.text import Kind
 from simulator.diagnostics.errors import QuantityError
 from simulator.units import Bytes, BytesPerSecond, FlopsPerSecond, Seconds, parse_quantity
 

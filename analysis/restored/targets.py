@@ -9,10 +9,10 @@ from typing import NamedTuple
 import numpy as np
 import pandas as pd
 
-from analysis.groups import Group
-from analysis.load import Run
+from analysis.arrangement.groups import Group
 from analysis.metrics.curves import curve
-from analysis.run_values import run_target
+from analysis.reading.load import Run
+from analysis.values.run_values import run_target
 
 _LEVELS = (0.2, 0.4, 0.5, 0.6, 0.7, 0.8, 0.85, 0.9, 0.95, 0.98, 0.99, 0.995)
 _CONTENDER_GAP = 0.1  # a variant further behind the best does not lower the target

@@ -9,7 +9,6 @@ import pandas as pd
 import pyarrow.compute as pc
 from numpy.typing import NDArray
 
-from analysis.load import Run
 from analysis.metrics.activity import hosts, whole
 from analysis.metrics.attempts import with_carried_bytes
 from analysis.metrics.cache import once
@@ -17,6 +16,7 @@ from analysis.metrics.curves import simulated_seconds
 from analysis.metrics.intervals import Intervals
 from analysis.metrics.rates import metered_links
 from analysis.metrics.routes import promises, routes
+from analysis.reading.load import Run
 from simulator.diagnostics.notices import BosphorusWarning
 
 _BINS = 60  # time bins of equal length

@@ -8,8 +8,8 @@ from pathlib import Path
 import click
 import pyarrow.compute as pc
 
-from analysis.groups import split_superseded
-from analysis.load import Run
+from analysis.arrangement.groups import split_superseded
+from analysis.reading.load import Run
 from simulator.diagnostics.errors import BosphorusError, as_sentence
 from simulator.recording.folder import reason
 from simulator.tracking import FOLDER, writer_class

@@ -4,7 +4,7 @@ import numpy as np
 import pytest
 
 from analysis.compare import compare
-from analysis.load import load
+from analysis.reading.load import load
 from simulator.diagnostics.notices import BosphorusWarning
 from tests.analysis.conftest import Log
 from tests.recorded_warnings import recorded_warnings

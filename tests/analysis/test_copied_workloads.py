@@ -4,9 +4,9 @@ import pandas as pd
 import pytest
 
 import bosphorus
-from analysis.measures import FIGURES
 from analysis.metrics.collectives import is_collective, vector_bytes
 from analysis.metrics.robustness import attacks, byzantine, is_resilience
+from analysis.ranking.measures import FIGURES
 
 PLUGIN = """
 from simulator.registry import KINDS

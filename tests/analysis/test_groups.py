@@ -4,8 +4,8 @@ import json
 
 import pytest
 
-from analysis.groups import differences, group, split_superseded
-from analysis.load import load
+from analysis.arrangement.groups import differences, group, split_superseded
+from analysis.reading.load import load
 
 
 def labels(folder):

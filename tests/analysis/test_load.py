@@ -8,7 +8,7 @@ import pyarrow.compute as pc
 import pyarrow.parquet as pq
 import pytest
 
-from analysis.load import DamagedRunError, load, read_run
+from analysis.reading.load import DamagedRunError, load, read_run
 from simulator.diagnostics.errors import RunFolderError
 from simulator.results import traces
 from simulator.results.checksums import checksums

@@ -4,8 +4,8 @@ import numpy as np
 import pytest
 from scipy import stats
 
-from analysis.significance import hochberg, paired_test, resolution_of, seeds_needed
-from analysis.statistics import probability_of_improvement
+from analysis.ranking.significance import hochberg, paired_test, resolution_of, seeds_needed
+from analysis.ranking.statistics import probability_of_improvement
 
 NEVER = float('inf')
 

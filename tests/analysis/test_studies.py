@@ -6,7 +6,7 @@ import pytest
 from click.testing import CliRunner
 
 import bosphorus
-from analysis.load import load
+from analysis.reading.load import load
 from analysis.report.study import Study
 from analysis.report.tables.results import answers
 from simulator.cli import main

@@ -142,8 +142,8 @@ def thousand(tmp_path_factory):
 
 
 def test_speed_of_totals_of_a_thousand_runs(benchmark, thousand):
-    from analysis.load import load
-    from analysis.totals import totals
+    from analysis.reading.load import load
+    from analysis.values.totals import totals
 
     frame = benchmark.pedantic(lambda: totals(load(thousand).runs), rounds=3)
 

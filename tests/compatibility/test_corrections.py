@@ -2,7 +2,7 @@
 
 from pathlib import Path
 
-from analysis.load import load
+from analysis.reading.load import load
 from tests.compatibility.conftest import FORMAT2_RELEASE, FORMAT3_RELEASE, RELEASES
 from tests.compatibility.corrections import CORRECTIONS, is_corrected
 

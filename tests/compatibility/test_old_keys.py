@@ -9,8 +9,8 @@ import pytest
 from ruamel.yaml import YAML
 
 import simulator
-from analysis.groups import flatten
-from analysis.load import at, load
+from analysis.arrangement.groups import flatten
+from analysis.reading.load import at, load
 from simulator.compatibility.format1_scenarios import standard_path
 from simulator.compatibility.old_keys import with_old_keys
 from simulator.compatibility.stored_scenarios import current_scenario

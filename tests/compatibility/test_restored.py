@@ -6,10 +6,10 @@ import sys
 import matplotlib.pyplot as plt
 import numpy as np
 import pytest
-
-from analysis.compare import compare
 from analysis.groups import group
 from analysis.load import load
+
+from analysis.compare import compare
 from simulator.learning.task import Task
 from simulator.registry import ATTACKS, RULES
 from simulator.registry.plugins import use_plugins

@@ -6,9 +6,9 @@ from pathlib import Path
 import pytest
 
 import simulator
+from analysis.arrangement.groups import Group, unique_labels
 from analysis.compare import Comparing
-from analysis.groups import Group, unique_labels
-from analysis.load import Run
+from analysis.reading.load import Run
 from simulator.compatibility.variant_names import SWEPT_VARIANTS, current_variants
 from simulator.registry.plugins import use_plugins
 from simulator.scenario import load

@@ -6,7 +6,7 @@ from collections import Counter
 import pytest
 
 import bosphorus
-from analysis.load import load
+from analysis.reading.load import load
 from analysis.report.study import Study
 from simulator.shipped import list_shipped
 from tests.docs.manual import DOCS, links, tool

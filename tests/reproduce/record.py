@@ -10,11 +10,11 @@ from pathlib import Path
 
 import click
 
-from analysis.groups import group, split_superseded
-from analysis.load import load as load_runs
-from analysis.measures import Criterion
+from analysis.arrangement.groups import group, split_superseded
 from analysis.metrics.curves import curve
-from analysis.reference import seed_values
+from analysis.ranking.measures import Criterion
+from analysis.ranking.reference import seed_values
+from analysis.reading.load import load as load_runs
 from simulator.learning.data.downloads import without_downloads
 from simulator.registry.plugins import use_plugins
 from simulator.scenario import load

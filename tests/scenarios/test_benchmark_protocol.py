@@ -3,8 +3,8 @@
 import pytest
 
 import bosphorus
-from analysis.groups import setting
-from analysis.load import load
+from analysis.arrangement.groups import setting
+from analysis.reading.load import load
 from analysis.report.render.page import content
 from analysis.report.study import Study
 from analysis.report.summary.protocol import describe_protocol

@@ -3,7 +3,7 @@
 import pytest
 
 import bosphorus
-from analysis.load import load
+from analysis.reading.load import load
 from analysis.report.render.page import content
 from analysis.report.study import Study
 from simulator.diagnostics.errors import ScenarioError

@@ -7,7 +7,8 @@ from dataclasses import replace
 from functools import partial
 from typing import Final
 
-from analysis import grammar
+from analysis.arrangement.grid import Grid
+from analysis.arrangement.groups import Group
 from analysis.figures.curves import (
     CurveAxis,
     extent,
@@ -18,14 +19,13 @@ from analysis.figures.curves import (
     zero_curves,
 )
 from analysis.figures.style import LOOKS
-from analysis.grid import Grid
-from analysis.groups import Group
 from analysis.metrics import AXES, curve
 from analysis.metrics.curves import has_diverged
 from analysis.report.figures.panels import HALF, Figure, Mark, Panel, sample
 from analysis.report.study import Study
-from analysis.run_values import scope_of
-from analysis.text import join_items
+from analysis.values.run_values import scope_of
+from analysis.wording import grammar
+from analysis.wording.text import join_items
 
 LINES: Final = 14
 """Maximum number of variants whose lines remain distinguishable in one figure."""

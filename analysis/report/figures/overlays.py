@@ -9,10 +9,10 @@ from math import ceil
 from statistics import fmean
 from typing import Final
 
+from analysis.arrangement.groups import Group
 from analysis.figures.overlay import ACCURACY_COLORS, ATTACKER_COLOR, draw_overlay
-from analysis.groups import Group
-from analysis.load import Run
 from analysis.metrics.spread import peer_accuracies
+from analysis.reading.load import Run
 from analysis.report.figures.panels import Figure, Mark, Panel, graph_size, patch
 from analysis.report.figures.traced import join_sentences
 from analysis.report.study import Study

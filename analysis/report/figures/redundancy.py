@@ -9,12 +9,12 @@ from typing import Final
 import numpy as np
 from numpy.typing import NDArray
 
+from analysis.arrangement.groups import Group
 from analysis.figures.measured import plotted_values
-from analysis.groups import Group
-from analysis.measures import Criterion
 from analysis.metrics import ACTIVITIES, activity_shares, by_link, curve, simulated_seconds
 from analysis.metrics.curves import curve_points
-from analysis.ranges import expected_range
+from analysis.ranking.measures import Criterion
+from analysis.ranking.ranges import expected_range
 
 Floats = NDArray[np.float64]
 

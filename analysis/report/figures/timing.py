@@ -12,20 +12,20 @@ from typing import Final
 
 import numpy as np
 
+from analysis.arrangement.groups import Group
 from analysis.figures.activity import TRANSFERS, gantt, gantt_height, timeline_messages
 from analysis.figures.durations import round_block, round_tail, round_times
 from analysis.figures.staleness import staleness_block, worker_staleness
-from analysis.groups import Group
-from analysis.load import Run
 from analysis.metrics import hosts, simulated_seconds
 from analysis.metrics.events import fault_periods
 from analysis.metrics.rounds import longest_round, round_seconds
 from analysis.metrics.spread import staleness_by_worker
+from analysis.reading.load import Run
 from analysis.report.figures.panels import FULL, HALF, Figure, Mark, Panel, sample
 from analysis.report.figures.scales import FIRST_ROUNDS, activity_legend
 from analysis.report.figures.traced import first_seeds, join_sentences, with_network
 from analysis.report.study import Study
-from analysis.text import quantity
+from analysis.wording.text import quantity
 
 _UNEVEN: Final = 1.1  # ratio of the longest round to the shortest from which a plot shows more
 # Ratios to a usual round from which the longest gets a timeline. Asynchronous rounds vary anyway.

@@ -14,6 +14,7 @@ from typing import Final
 import numpy as np
 from numpy.typing import NDArray
 
+from analysis.arrangement.groups import Group
 from analysis.figures.durations import latency_tail
 from analysis.figures.lanes import AXIS_HEIGHT
 from analysis.figures.nodes import (
@@ -36,11 +37,10 @@ from analysis.figures.rates import (
     share_time,
 )
 from analysis.figures.style import USE_COLOURS
-from analysis.groups import Group
-from analysis.load import Run
 from analysis.metrics import hosts, whole
 from analysis.metrics.latency import payload_latency
 from analysis.metrics.rates import fullest_link, link_rates
+from analysis.reading.load import Run
 from analysis.report.figures.panels import FULL, HALF, SMALL, Figure, Mark, Panel, patch, sample
 from analysis.report.figures.traced import (
     first_seeds,
@@ -50,7 +50,7 @@ from analysis.report.figures.traced import (
     with_network,
 )
 from analysis.report.study import Study
-from analysis.text import number, unit_of
+from analysis.wording.text import number, unit_of
 from simulator.results.metric_names import builtin_results
 
 _EVEN: Final = 1.02  # ratio up to which the bars of nodes look equal

@@ -10,7 +10,7 @@ from analysis.metrics.curves import has_diverged
 from analysis.report.figures.panels import FULL, HALF, Figure, Mark, Panel, sample
 from analysis.report.study import Study
 from analysis.report.summary.sentence import Phrase, as_name, compose, join_few, join_list
-from analysis.text import at_delta, number
+from analysis.wording.text import at_delta, number
 
 
 def sweeps_epsilon(study: Study) -> bool:

@@ -12,17 +12,22 @@ import pandas as pd
 from markupsafe import Markup
 from matplotlib.axes import Axes
 
-from analysis import grammar
+from analysis.arrangement.groups import Group
 from analysis.figures.marks import mark
 from analysis.figures.style import INK, RULE, look, measure, name_rows, spans_decades
-from analysis.groups import Group
-from analysis.reference import ReferenceCell, is_per_round, reference_cells, stored_reference
+from analysis.ranking.reference import (
+    ReferenceCell,
+    is_per_round,
+    reference_cells,
+    stored_reference,
+)
+from analysis.ranking.statistics import estimate
 from analysis.report.figures.panels import FULL, Figure, Panel
 from analysis.report.phrases import say
 from analysis.report.study import Study
 from analysis.report.tables.results import Cell, Row, Table
-from analysis.statistics import estimate
-from analysis.text import quantity, spread
+from analysis.wording import grammar
+from analysis.wording.text import quantity, spread
 from simulator.diagnostics.notices import plural
 
 _MAX_PLOTTED: Final = 60

@@ -9,15 +9,15 @@ from typing import Final
 
 from markupsafe import Markup
 
+from analysis.arrangement.groups import Group, group
 from analysis.figures import learning
-from analysis.groups import Group, group
-from analysis.load import Run
 from analysis.metrics import AXES, curve
+from analysis.reading.load import Run
 from analysis.report.figures.panels import FULL, Figure, Mark, Panel, sample
 from analysis.report.phrases import bold, message, say, shortlist
 from analysis.report.study import Study
 from analysis.report.tables.results import Cell, Row, Table
-from analysis.text import Kind, quantity
+from analysis.wording.text import Kind, quantity
 from simulator.diagnostics.errors import as_sentence
 from simulator.diagnostics.notices import plural
 

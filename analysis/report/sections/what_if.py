@@ -10,18 +10,18 @@ from typing import Final
 
 from markupsafe import Markup
 
-from analysis import grammar
-from analysis.design import Design
+from analysis.arrangement.design import Design
+from analysis.arrangement.groups import Group
+from analysis.arrangement.what_if import Effect
 from analysis.figures.what_if import Bar, change_bars
-from analysis.groups import Group
+from analysis.ranking.significance import adjust_p_values
+from analysis.ranking.statistics import SEEDS, estimate
+from analysis.ranking.verdict import Verdict, verdicts
 from analysis.report.figures.panels import Figure, Panel
 from analysis.report.phrases import bold, capital, say, shortlist
 from analysis.report.study import SHOWN, Study
 from analysis.report.tables.results import Cell, Row, Table
-from analysis.significance import adjust_p_values
-from analysis.statistics import SEEDS, estimate
-from analysis.verdict import Verdict, verdicts
-from analysis.what_if import Effect
+from analysis.wording import grammar
 from simulator.results.metric_names import builtin_results
 from simulator.results.what_if import CHANGES
 

@@ -6,11 +6,11 @@ from typing import Final
 
 from markupsafe import Markup
 
-from analysis.default_metric import latest_comparisons
-from analysis.measures import applies
-from analysis.metered import depends_on_length, is_metered
+from analysis.ranking.default_metric import latest_comparisons
+from analysis.ranking.measures import applies
 from analysis.report.study import Study
 from analysis.report.summary.sentence import as_code, compose, join_list, render
+from analysis.values.metered import depends_on_length, is_metered
 
 _OFFERS: Final = (
     ('node_bytes_per_round', 'bytes_sent'),

@@ -7,9 +7,8 @@ from typing import Any
 
 from markupsafe import Markup
 
-from analysis.groups import Group
+from analysis.arrangement.groups import Group
 from analysis.metrics.scaling import simulated_model
-from analysis.naming import component_name
 from analysis.report.study import Study
 from analysis.report.summary.notes import MAX_ITEMS
 from analysis.report.summary.sentence import (
@@ -20,7 +19,8 @@ from analysis.report.summary.sentence import (
     join_few,
     render,
 )
-from analysis.text import number
+from analysis.wording.naming import component_name
+from analysis.wording.text import number
 
 
 def proxy_notice(study: Study) -> Markup:

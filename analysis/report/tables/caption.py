@@ -4,12 +4,12 @@ from __future__ import annotations
 
 from collections.abc import Iterator
 
-from analysis.measures import applies
 from analysis.metrics.clients import deltas
+from analysis.ranking.measures import applies
+from analysis.ranking.statistics import SEEDS
 from analysis.report.study import Study
 from analysis.report.tables.results import Table, shown_conditions, shows_epsilon
-from analysis.statistics import SEEDS
-from analysis.text import at_delta
+from analysis.wording.text import at_delta
 from simulator.results.measures import METRICS
 
 

@@ -6,9 +6,9 @@ import re
 from collections.abc import Iterator, Mapping, Sequence
 from typing import Any, Final
 
-from analysis.groups import Group, differences, plain
-from analysis.load import at
-from analysis.naming import name_values, round_numbers
+from analysis.arrangement.groups import Group, differences, plain
+from analysis.reading.load import at
+from analysis.wording.naming import name_values, round_numbers
 from simulator.results.graph_names import with_graph_labels
 
 ADVERSARY: Final = 'adversary'

@@ -5,13 +5,13 @@ from __future__ import annotations
 from collections.abc import Iterable, Mapping, Sequence
 from typing import Any, Final
 
-from analysis import grammar
-from analysis.default_metric import latest_comparisons
-from analysis.design import Design
-from analysis.groups import Group, setting
+from analysis.arrangement.design import Design
+from analysis.arrangement.groups import Group, setting
+from analysis.ranking.default_metric import latest_comparisons
 from analysis.report.study import Study
 from analysis.report.tables.results import Cell, Row, Table, shown_conditions
 from analysis.report.tables.versus import Place
+from analysis.wording import grammar
 
 MARK: Final = 'too many attackers'
 MAX_NAMED: Final = 4  # cells that the caption names because the table has no place for them

@@ -5,9 +5,9 @@ from __future__ import annotations
 from math import prod
 from typing import NamedTuple
 
-from analysis.groups import Group, plain
-from analysis.measures import Criterion
+from analysis.arrangement.groups import Group, plain
 from analysis.metrics.scaling import workers
+from analysis.ranking.measures import Criterion
 from analysis.report.study import Study
 
 

@@ -17,7 +17,7 @@ from ruamel.yaml import YAML
 
 import bosphorus
 from analysis.figures.style import use_report_style
-from analysis.load import load
+from analysis.reading.load import load
 from analysis.report.figures.details import details
 from analysis.report.figures.first_screen import result_figure
 from analysis.report.figures.main_figure import answer

@@ -12,7 +12,7 @@ from random import Random
 from typing import NamedTuple
 
 import bosphorus
-from analysis.load import load
+from analysis.reading.load import load
 from analysis.report.study import Study
 from analysis.report.summary.causes.cause import cause_sentence
 

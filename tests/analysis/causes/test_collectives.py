@@ -4,7 +4,7 @@ import pytest
 
 import bosphorus
 from analysis.causes.split import RunSplit
-from analysis.load import load
+from analysis.reading.load import load
 
 pytestmark = pytest.mark.slow
 

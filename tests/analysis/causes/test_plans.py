@@ -3,7 +3,7 @@
 import pytest
 
 import bosphorus
-from analysis.load import load
+from analysis.reading.load import load
 from analysis.report.study import Study
 from analysis.report.summary.causes.cause import cause_sentence
 

@@ -13,8 +13,8 @@ from analysis.causes.selection import main_causes, saving
 from analysis.causes.split import split_rounds
 from analysis.causes.work import is_due_to_work
 from analysis.figures.style import ACTIVITY_COLOURS
-from analysis.load import load
 from analysis.metrics import critical_shares
+from analysis.reading.load import load
 from analysis.report.figures.causes import cause_figure
 from analysis.report.render import pdf
 from analysis.report.render.files import save
@@ -22,7 +22,7 @@ from analysis.report.render.page import brief, content
 from analysis.report.study import Study
 from analysis.report.summary.causes.cause import cause_sentence
 from analysis.report.summary.headline import headline
-from analysis.totals import totals
+from analysis.values.totals import totals
 from bosphorus.plugin import RoundOptions, Server, federated
 from tests.analysis.report.sentences import disagreements
 

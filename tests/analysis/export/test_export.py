@@ -10,7 +10,7 @@ from click.testing import CliRunner
 
 from analysis.export import write_tables, write_timeline
 from analysis.export.timeline import DEVICES, LANES, LINKS, events
-from analysis.load import load, read_run
+from analysis.reading.load import load, read_run
 from simulator.cli import main
 from simulator.diagnostics.errors import RunFolderError
 from simulator.results import traces

@@ -8,7 +8,8 @@ import numpy as np
 import pytest
 from matplotlib.figure import Figure
 
-from analysis.design import arrange
+from analysis.arrangement.design import arrange
+from analysis.arrangement.groups import group
 from analysis.figures import (
     activity_bars,
     along,
@@ -24,10 +25,9 @@ from analysis.figures import (
 )
 from analysis.figures.activity import LANES, lanes
 from analysis.figures.traffic import HOSTS
-from analysis.groups import group
-from analysis.load import load, read_run
-from analysis.measures import Criterion
 from analysis.metrics import by_node
+from analysis.ranking.measures import Criterion
+from analysis.reading.load import load, read_run
 from analysis.restored.figures import host_traffic
 from analysis.restored.latency import latencies
 

@@ -8,8 +8,7 @@ import numpy as np
 import pandas as pd
 import pytest
 
-from analysis.groups import group
-from analysis.load import load, read_run
+from analysis.arrangement.groups import group
 from analysis.metrics import (
     activity_shares,
     area,
@@ -26,6 +25,7 @@ from analysis.metrics import (
     staleness,
     workers,
 )
+from analysis.reading.load import load, read_run
 from analysis.restored.metrics import nodes_range
 from analysis.restored.utilization import device_use, link_use
 from simulator.diagnostics.notices import BosphorusWarning

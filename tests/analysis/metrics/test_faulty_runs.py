@@ -4,7 +4,7 @@ import pytest
 
 import bosphorus
 from analysis import metrics
-from analysis.load import Run
+from analysis.reading.load import Run
 
 pytestmark = pytest.mark.slow
 

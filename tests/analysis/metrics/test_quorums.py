@@ -5,8 +5,8 @@ import pytest
 
 from analysis.figures.byzantine import cells_size, lie_picture, quorum_picture
 from analysis.figures.style import panel, use_report_style
-from analysis.load import read_run
 from analysis.metrics.quorums import lie_spread, membership
+from analysis.reading.load import read_run
 from tests.analysis.conftest import write_run
 
 

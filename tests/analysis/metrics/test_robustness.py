@@ -7,7 +7,6 @@ import json
 import numpy as np
 import pytest
 
-from analysis.load import read_run
 from analysis.metrics.robustness import (
     aggregation,
     attacks,
@@ -19,6 +18,7 @@ from analysis.metrics.robustness import (
     resilience,
     voters,
 )
+from analysis.reading.load import read_run
 
 
 @pytest.fixture

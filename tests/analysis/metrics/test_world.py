@@ -7,8 +7,7 @@ import pytest
 from hypothesis import given, settings
 from hypothesis import strategies as st
 
-from analysis.groups import group
-from analysis.load import load, read_run
+from analysis.arrangement.groups import group
 from analysis.metrics import (
     Distribution,
     activity_seconds,
@@ -26,6 +25,7 @@ from analysis.metrics import (
     vector_bytes,
     whole,
 )
+from analysis.reading.load import load, read_run
 from analysis.restored.metrics import spans_until
 
 SECOND = 1_000_000_000

@@ -4,10 +4,10 @@ import numpy as np
 import pytest
 from PIL import Image, ImageSequence
 
+from analysis.arrangement.groups import group
 from analysis.figures.style import ACTIVITY_COLOURS, VARIANT_COLOURS
-from analysis.groups import group
-from analysis.load import load
 from analysis.player.animation import write_animation
+from analysis.reading.load import load
 from simulator.diagnostics.errors import RunFolderError
 
 

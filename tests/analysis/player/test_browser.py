@@ -5,9 +5,9 @@ import re
 import pytest
 
 import bosphorus
-from analysis.groups import group
-from analysis.load import load
+from analysis.arrangement.groups import group
 from analysis.player import write
+from analysis.reading.load import load
 
 pytestmark = pytest.mark.browser
 

@@ -8,11 +8,11 @@ import numpy as np
 import pytest
 
 import bosphorus
-from analysis.groups import group
-from analysis.load import load, read_run
+from analysis.arrangement.groups import group
 from analysis.metrics import round_ends
 from analysis.player import write
 from analysis.player.scene import NODES, ROUNDS, end_of, scene
+from analysis.reading.load import load, read_run
 from simulator.diagnostics.errors import RunFolderError
 
 PLENTY = 10**9

@@ -8,7 +8,7 @@ import pytest
 from scipy.special import log_softmax, softmax
 
 import bosphorus
-from analysis.run_values import value_of
+from analysis.values.run_values import value_of
 from simulator.registry.plugins import use_plugins
 from simulator.scenario import load
 from simulator.scenario.build.experiment import build_learning

@@ -7,11 +7,11 @@ import pandas as pd
 import pytest
 
 import bosphorus
-from analysis.groups import group
-from analysis.measures import Criterion
+from analysis.arrangement.groups import group
 from analysis.metrics.activity import activity_seconds, timeline
 from analysis.metrics.critical import critical_shares
-from analysis.run_values import bounds_of, value_of
+from analysis.ranking.measures import Criterion
+from analysis.values.run_values import bounds_of, value_of
 from simulator.recording import Progress
 from simulator.results.measures import CLIENT_COSTS, COSTS_TO_TARGET
 from simulator.sweep.progress import _state

@@ -43,7 +43,7 @@ def make_study(make, tmp_path):
         variants, or those with a varied value, were to reach. A run that missed its target ended
         after *stopped* seconds.
         """
-        from analysis.load import load
+        from analysis.reading.load import load
         from analysis.report.study import Study
 
         kind, key = KINDS[by]

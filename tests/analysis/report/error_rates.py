@@ -12,12 +12,12 @@ from typing import Any
 
 import numpy as np
 
-from analysis.design import Condition, Design
-from analysis.groups import Group
+from analysis.arrangement.design import Condition, Design
+from analysis.arrangement.groups import Group
+from analysis.ranking.verdict import verdicts
 from analysis.report.study import Study
 from analysis.report.summary.headline import answer_of, headline
 from analysis.report.tables.results import crossings
-from analysis.verdict import verdicts
 
 SEEDS = 5
 CONDITIONS = 4

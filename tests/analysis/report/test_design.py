@@ -5,12 +5,12 @@ from itertools import product
 
 import pytest
 
-from analysis import grammar
-from analysis.load import load
+from analysis.reading.load import load
 from analysis.report.study import Study
 from analysis.report.summary.headline import headline
 from analysis.report.tables.main import main_table
 from analysis.report.tables.results import answers
+from analysis.wording import grammar
 
 KEYS = {'training.diloco.steps': '{} steps', 'learning.optimizer.sgd.rate': 'rate {}'}
 

@@ -14,7 +14,7 @@ import numpy as np
 import pytest
 
 import bosphorus
-from analysis.groups import group
+from analysis.arrangement.groups import group
 from analysis.metrics import curve
 from analysis.report.study import Study
 from analysis.report.summary.caveats.premises import failed_premises, main_caveat

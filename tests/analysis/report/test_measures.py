@@ -6,8 +6,8 @@ import json
 
 import pytest
 
-from analysis.load import load
-from analysis.measures import FIGURES
+from analysis.ranking.measures import FIGURES
+from analysis.reading.load import load
 from analysis.report.figures import details, main_figure
 from analysis.report.study import Study
 from analysis.report.summary.headline import headline

@@ -6,7 +6,7 @@ import subprocess
 import pytest
 from markdown_it import MarkdownIt
 
-from analysis.load import load
+from analysis.reading.load import load
 from analysis.report import write
 from analysis.report.phrases import message
 from analysis.report.render.escaping import latex

@@ -9,7 +9,7 @@ from pathlib import Path
 import numpy as np
 import pytest
 
-from analysis.load import load
+from analysis.reading.load import load
 from analysis.report.render.page import Content, brief, content, render
 from analysis.report.study import Study
 from tests.analysis.report.sentences import check_answer, disagreements

@@ -6,7 +6,7 @@ import numpy as np
 import pytest
 
 import bosphorus
-from analysis.load import load
+from analysis.reading.load import load
 from analysis.report.render.page import brief
 from analysis.report.study import Study
 from bosphorus.plugin import RoundOptions, Server, adam, algorithm, federated

@@ -8,8 +8,8 @@ import pytest
 
 import bosphorus
 from analysis.compare import compare
-from analysis.load import load
 from analysis.metrics import curve
+from analysis.reading.load import load
 from analysis.report.figures.curves import curve_caption
 from analysis.report.figures.details import details
 from analysis.report.figures.main_figure import answer

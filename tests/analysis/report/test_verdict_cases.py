@@ -13,13 +13,13 @@ import bosphorus
 from analysis.compare import compare
 from analysis.figures import learning
 from analysis.figures.marks import metadata
-from analysis.load import load
+from analysis.ranking.verdict import evaluate, verdicts
+from analysis.reading.load import load
 from analysis.report.figures.details import details
 from analysis.report.render.page import brief, content, render
 from analysis.report.study import Study
 from analysis.report.summary.notes import notes
 from analysis.report.tables.results import crossings
-from analysis.verdict import evaluate, verdicts
 from simulator.scenario import load as load_scenario
 from tests.analysis.report.sentences import column, text_of
 

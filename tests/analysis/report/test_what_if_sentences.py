@@ -6,7 +6,7 @@ import pytest
 from matplotlib.figure import Figure
 
 import bosphorus
-from analysis.load import load
+from analysis.reading.load import load
 from analysis.report.render.files import save
 from analysis.report.render.page import content
 from analysis.report.sections.what_if import what_if_figure, what_if_sentences, what_if_table

@@ -16,11 +16,11 @@ from random import Random
 import pytest
 
 import bosphorus
-from analysis import grammar
-from analysis.load import load
+from analysis.reading.load import load
 from analysis.report.study import Study
 from analysis.report.summary.headline import headline
 from analysis.report.tables.results import answers
+from analysis.wording import grammar
 from simulator.registry import CATALOGUES
 from tests.analysis.same_study.component_sweeps import (
     ATTACKED,

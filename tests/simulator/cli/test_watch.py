@@ -7,8 +7,8 @@ import shlex
 import pytest
 from click.testing import CliRunner
 
-from analysis.load import load
 from analysis.metrics import round_ends
+from analysis.reading.load import load
 from simulator.cli import main
 
 SCENARIO = """\

@@ -7,9 +7,9 @@ import pytest
 
 import bosphorus
 from analysis import player
+from analysis.arrangement.groups import group
 from analysis.export.timeline import LINKS, events
 from analysis.figures.activity import timeline_messages
-from analysis.groups import group
 
 pytestmark = [pytest.mark.slow, pytest.mark.filterwarnings('error::bosphorus.BosphorusWarning')]
 

@@ -6,9 +6,9 @@ from tempfile import mkdtemp
 import pytest
 
 import bosphorus
+from analysis.arrangement.groups import group
 from analysis.causes.limits import limited_by
 from analysis.causes.split import split_rounds
-from analysis.groups import group
 from bosphorus.plugin import algorithm
 from simulator.scenario import load_text
 from tests.simulator.collectives.test_in_network_reduction import LEARNING

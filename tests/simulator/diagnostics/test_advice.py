@@ -3,7 +3,7 @@
 import pytest
 
 import bosphorus
-from analysis.load import load
+from analysis.reading.load import load
 from analysis.report.study import Study
 from analysis.report.summary.notes import notes
 from simulator.diagnostics.kinds import KINDS_BY_TOPIC, WARNING_KINDS

@@ -6,7 +6,7 @@ import numpy as np
 import pytest
 
 import bosphorus
-from analysis.measures import Criterion
+from analysis.ranking.measures import Criterion
 from bosphorus.plugin import Properties, RuleProperties, SamplerProperties, algorithm
 from simulator.contracts.runs import SMALL, figures, scenario_with
 from simulator.diagnostics.errors import ScenarioError

@@ -4,11 +4,11 @@ import pytest
 from matplotlib.figure import Figure
 
 import bosphorus
-from analysis.load import Loaded
+from analysis.reading.load import Loaded
 from analysis.report.figures.main_figure import answer
 from analysis.report.study import Study
 from analysis.report.summary.headline import caveat_line
-from analysis.run_values import value_of
+from analysis.values.run_values import value_of
 from simulator.scenario.build.step_range import RING_ON_TWO_MACHINES
 
 pytestmark = [pytest.mark.slow, pytest.mark.filterwarnings('ignore::bosphorus.BosphorusWarning')]

@@ -6,9 +6,9 @@ import pytest
 from click.testing import CliRunner
 
 import bosphorus
+from analysis.arrangement.groups import group
 from analysis.compare import compare
-from analysis.groups import group
-from analysis.load import load
+from analysis.reading.load import load
 from analysis.report.study import Study
 from analysis.report.summary.notes import notes
 from simulator.cli import main

@@ -3,7 +3,7 @@
 import numpy as np
 import pytest
 
-from analysis.load import read_run
+from analysis.reading.load import read_run
 from simulator.recording import Identity, RunFolder
 from simulator.results.traces import part_paths
 from simulator.runner import execute

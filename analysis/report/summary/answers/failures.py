@@ -5,9 +5,10 @@ from __future__ import annotations
 from collections.abc import Callable, Iterable, Mapping, Sequence
 from math import isnan
 
-from analysis.groups import Group
-from analysis.measures import Criterion
+from analysis.arrangement.groups import Group
 from analysis.metrics.robustness import byzantine
+from analysis.ranking.measures import Criterion
+from analysis.ranking.statistics import mean_of
 from analysis.report.study import Study
 from analysis.report.summary.answer import Answer
 from analysis.report.summary.answers.learning import AT_CHANCE, Failure, Learning, finished
@@ -27,8 +28,7 @@ from analysis.report.summary.sentence import (
     join_list,
     join_words,
 )
-from analysis.statistics import mean_of
-from analysis.text import join_items
+from analysis.wording.text import join_items
 
 Cell = tuple[int, int]
 Rank = Callable[[Sequence[Group]], Answer]

@@ -5,9 +5,10 @@ from __future__ import annotations
 from collections.abc import Mapping, Sequence
 from typing import Final
 
-from analysis.budget import common_budget, is_final_value
-from analysis.groups import Group, differences
-from analysis.measures import Criterion
+from analysis.arrangement.groups import Group, differences
+from analysis.ranking.budget import common_budget, is_final_value
+from analysis.ranking.measures import Criterion
+from analysis.ranking.verdict import Verdict, evaluate
 from analysis.report.study import Study
 from analysis.report.summary.answer import UNTESTED, Answer
 from analysis.report.summary.outcomes import against_best, has_no_mean, placed_result
@@ -19,8 +20,7 @@ from analysis.report.summary.sentence import (
     join_few,
     join_list,
 )
-from analysis.text import quantity
-from analysis.verdict import Verdict, evaluate
+from analysis.wording.text import quantity
 
 _MAX_TIED: Final = 3  # variants that a tie gives with their results
 

@@ -5,9 +5,10 @@ from __future__ import annotations
 from collections.abc import Sequence
 from itertools import combinations
 
-from analysis import grammar
-from analysis.groups import Group
-from analysis.measures import Criterion
+from analysis.arrangement.groups import Group
+from analysis.ranking.measures import Criterion
+from analysis.ranking.significance import Evidence, adjust_p_values
+from analysis.ranking.verdict import Verdict, evaluate
 from analysis.report.study import Study
 from analysis.report.summary.answer import UNTESTED, Answer, qualifier
 from analysis.report.summary.answers.ranking import undecided
@@ -24,8 +25,7 @@ from analysis.report.summary.sentence import (
     compose,
     join_list,
 )
-from analysis.significance import Evidence, adjust_p_values
-from analysis.verdict import Verdict, evaluate
+from analysis.wording import grammar
 
 
 def trend(study: Study, variant: int = 0) -> Answer:

@@ -7,16 +7,16 @@ from math import degrees, inf, isnan
 from statistics import fmean
 from typing import Final
 
-from analysis.groups import Group
-from analysis.measures import Criterion
+from analysis.arrangement.groups import Group
 from analysis.metrics.robustness import byzantine, configured_f, counted_inputs
+from analysis.ranking.measures import Criterion
 from analysis.report.summary.outcomes import Comparison, leads, summary_mean
 from analysis.report.summary.sentence import (
     Phrase,
     compose,
     join_words,
 )
-from analysis.text import share
+from analysis.wording.text import share
 
 _OFTEN: Final = 0.1  # fraction of the aggregations, or of the selected updates
 _MOSTLY: Final = 0.5  # fraction of the selected updates

@@ -6,9 +6,9 @@ from collections.abc import Sequence
 from math import isclose, prod
 from typing import Final
 
+from analysis.arrangement.groups import Group
 from analysis.causes.plans import NOUNS, Breakdown, break_down
-from analysis.groups import Group
-from analysis.measures import Criterion
+from analysis.ranking.measures import Criterion
 from analysis.report.summary.outcomes import SAME_TIME, Comparison
 from analysis.report.summary.sentence import (
     EMPTY,
@@ -16,7 +16,7 @@ from analysis.report.summary.sentence import (
     compose,
     join_list,
 )
-from analysis.text import quantity, share
+from analysis.wording.text import quantity, share
 
 _LARGE: Final = 0.45  # of the gap, for the named parts: a third, and a margin for hidden parts
 _VISIBLE: Final = 0.05  # of the whole, from which an overhead is named

@@ -9,6 +9,7 @@ from __future__ import annotations
 from collections.abc import Sequence
 from math import isclose
 
+from analysis.arrangement.groups import Group
 from analysis.causes.places import describe_cause
 from analysis.causes.selection import bottlenecks, costly_part, main_causes
 from analysis.causes.split import Split, format_count, reaches_target, split_rounds
@@ -19,15 +20,14 @@ from analysis.causes.work import (
     is_due_to_work,
     work_ratio,
 )
-from analysis.groups import Group
-from analysis.measures import Criterion
+from analysis.ranking.measures import Criterion
 from analysis.report.summary.outcomes import SAME_TIME, Comparison, leads
 from analysis.report.summary.sentence import (
     EMPTY,
     Phrase,
     compose,
 )
-from analysis.text import count, quantity, times
+from analysis.wording.text import count, quantity, times
 
 
 def describe_bottleneck(criterion: Criterion, group: Group) -> Phrase:

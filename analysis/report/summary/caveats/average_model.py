@@ -7,10 +7,12 @@ from functools import partial
 from math import inf, isfinite
 from typing import Final
 
-from analysis.groups import Group
-from analysis.load import Run
-from analysis.measures import Criterion
+from analysis.arrangement.groups import Group
 from analysis.metrics.curves import curve
+from analysis.ranking.measures import Criterion
+from analysis.ranking.significance import paired_test
+from analysis.ranking.statistics import mean_of
+from analysis.reading.load import Run
 from analysis.report.study import Study
 from analysis.report.summary.outcomes import (
     Comparison,
@@ -19,8 +21,6 @@ from analysis.report.summary.outcomes import (
     name_beside,
 )
 from analysis.report.summary.sentence import Phrase, as_code, compose
-from analysis.significance import paired_test
-from analysis.statistics import mean_of
 
 _OF_AVERAGE: Final = {'test_accuracy': 'average_model_accuracy', 'test_loss': 'average_model_loss'}
 _AXES: Final = {

@@ -9,7 +9,7 @@ from matplotlib.figure import Figure
 
 from analysis.figures.style import fit, use_report_style
 from analysis.figures.style import panel as figure_of
-from analysis.load import load
+from analysis.reading.load import load
 from analysis.report.figures.details import details
 from analysis.report.figures.main_figure import answer
 from analysis.report.study import Study

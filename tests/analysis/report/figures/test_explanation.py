@@ -12,8 +12,8 @@ from matplotlib.figure import Figure
 import bosphorus
 from analysis.figures import learning
 from analysis.figures.style import use_report_style
-from analysis.load import load
 from analysis.metrics import critical_shares
+from analysis.reading.load import load
 from analysis.report.figures.curves import curve_caption
 from analysis.report.figures.details import details
 from analysis.report.render.files import standalone

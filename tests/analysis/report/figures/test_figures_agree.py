@@ -12,18 +12,18 @@ from matplotlib.colors import to_hex
 from matplotlib.figure import Figure
 
 import bosphorus
-from analysis import grammar
 from analysis.figures import learning
 from analysis.figures.activity import TRANSFERS
 from analysis.figures.style import LOOKS, PAPER, USE_COLOURS, look
-from analysis.load import Loaded, load
 from analysis.metrics import activity_seconds, by_link, simulated_seconds
 from analysis.metrics.activity import timeline
+from analysis.reading.load import Loaded, load
 from analysis.report.figures.details import details
 from analysis.report.figures.main_figure import answer
 from analysis.report.render.page import content, frames
 from analysis.report.study import Study
 from analysis.report.tables.results import answers, crossings, formulas, frame
+from analysis.wording import grammar
 
 NOISE = (-0.01, -0.005, 0.0, 0.005, 0.01)
 BYZANTINE = 'adversary.workers.count'

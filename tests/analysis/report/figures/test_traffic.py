@@ -16,7 +16,7 @@ from analysis.figures.labels import Labels
 from analysis.figures.overlay import ACCURACY_COLORS
 from analysis.figures.rates import FAULT_COLOR, OTHER_JOB_COLOR
 from analysis.figures.style import ACTIVITY_COLOURS
-from analysis.load import load
+from analysis.reading.load import load
 from analysis.report.figures.details import details, requested_figure
 from analysis.report.notebook import NAMED_FIGURES
 from analysis.report.render.page import content

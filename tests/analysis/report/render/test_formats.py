@@ -13,14 +13,14 @@ import pandas as pd
 import pytest
 
 from analysis.figures.style import crosses_above, label_crosses, look, use_report_style
-from analysis.load import load
 from analysis.metrics import curve
+from analysis.reading.load import load
 from analysis.report import write
 from analysis.report.figures.panels import Figure, Mark, Panel, sample, swatch
 from analysis.report.render.files import standalone
 from analysis.report.render.template import template
 from analysis.report.tables.results import Cell, Row, Table
-from analysis.totals import totals
+from analysis.values.totals import totals
 
 
 @pytest.fixture(scope='module')

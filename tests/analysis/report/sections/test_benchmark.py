@@ -5,7 +5,7 @@ import json
 import numpy as np
 import pytest
 
-from analysis.load import load
+from analysis.reading.load import load
 from analysis.report import write
 from analysis.report.render.page import content
 from analysis.report.render.template import template

@@ -3,11 +3,11 @@
 import numpy as np
 import pytest
 
+from analysis.arrangement.groups import Group
 from analysis.figures.clients import accuracy_by_epsilon, labels_by_client, updates_by_client
 from analysis.figures.style import panel
-from analysis.groups import Group
-from analysis.load import load
 from analysis.metrics.clients import client_accuracies, label_counts, updates_per_client
+from analysis.reading.load import load
 from simulator.api import run
 
 SCENARIO = """

@@ -8,12 +8,12 @@ import pytest
 from scipy import stats
 
 import bosphorus
-from analysis.load import load
+from analysis.reading.load import load
 from analysis.report.render.page import brief
 from analysis.report.study import Study
 from analysis.report.summary.headline import answer_of, headline
 from analysis.report.tables.results import answers
-from analysis.totals import totals
+from analysis.values.totals import totals
 from tests.analysis.report.sentences import text_of
 
 FIVE = (0.98, 0.99, 1.0, 1.01, 1.02)

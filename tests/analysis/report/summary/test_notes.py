@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import pytest
 
-from analysis.measures import Criterion
+from analysis.ranking.measures import Criterion
 from analysis.report.render.page import brief, content, frames
 from analysis.report.summary.notes import notes
 from analysis.report.tables.results import answers, frame

@@ -11,7 +11,7 @@ from itertools import product
 
 import pytest
 
-from analysis.load import load
+from analysis.reading.load import load
 from analysis.report.render.page import brief
 from analysis.report.study import Study
 from analysis.report.summary.headline import headline

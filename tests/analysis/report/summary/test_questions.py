@@ -6,7 +6,7 @@ import pandas as pd
 import pytest
 
 import bosphorus
-from analysis.load import load
+from analysis.reading.load import load
 from analysis.report.figures.details import details
 from analysis.report.render.page import brief, content, frames, render
 from analysis.report.study import Study

@@ -5,9 +5,9 @@ import re
 import pytest
 
 import bosphorus
-from analysis.budget import common_budget
-from analysis.load import load
 from analysis.metrics import curve
+from analysis.ranking.budget import common_budget
+from analysis.reading.load import load
 from analysis.report.figures.details import details
 from analysis.report.figures.main_figure import answer
 from analysis.report.render.page import brief

@@ -5,7 +5,7 @@ import pytest
 from scipy import stats
 
 import bosphorus
-from analysis.load import load
+from analysis.reading.load import load
 from analysis.report.render.page import brief, content, render
 from analysis.report.study import Study
 from analysis.report.summary.notes import notes

@@ -6,7 +6,7 @@ With 8 workers, Krum (n >= 2f + 3) takes two attackers, and Bulyan (n >= 4f + 3)
 import pytest
 
 import bosphorus
-from analysis.load import load
+from analysis.reading.load import load
 from analysis.report.study import Study
 from analysis.report.tables.main import main_table
 

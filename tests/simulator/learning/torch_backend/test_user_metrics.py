@@ -223,7 +223,7 @@ def test_a_function_that_remembers_earlier_evaluations_is_reported():
 
 @pytest.mark.slow
 def test_beyond_the_memory_limit_a_function_is_labeled_a_mean_over_batches(run, monkeypatch):
-    from analysis.run_values import declared
+    from analysis.values.run_values import declared
 
     monkeypatch.setattr(user_metrics, 'WHOLE_SET_BYTES', 500)
     metrics = {'f1': f1_of_batch, 'exact': StepF1()}

@@ -3,7 +3,7 @@
 import numpy as np
 import pytest
 
-from analysis.load import read_run
+from analysis.reading.load import read_run
 from analysis.report.summary.protocol import describe_conventions
 from bosphorus.plugin import algorithm, compressed
 from tests.claims.harness import train

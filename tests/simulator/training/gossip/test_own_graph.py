@@ -9,8 +9,8 @@ from click.testing import CliRunner
 from scipy.sparse import csr_matrix
 
 import bosphorus
+from analysis.arrangement.groups import group
 from analysis.figures.overlay import draw_overlay
-from analysis.groups import group
 from analysis.report.tables.differences import choices
 from simulator.cli import main
 

@@ -2,9 +2,9 @@
 
 from __future__ import annotations
 
-from analysis.design import Design
-from analysis.naming import spoken_key
-from analysis.text import PLURAL, count
+from analysis.arrangement.design import Design
+from analysis.wording.naming import spoken_key
+from analysis.wording.text import PLURAL, count
 
 
 def axis_noun(design: Design) -> str:

@@ -7,8 +7,8 @@ from collections.abc import Mapping, Sequence
 from dataclasses import replace
 from typing import Any, Final
 
-from analysis.groups import NAMES, Group, differences, plain, setting
-from analysis.text import PLURAL, Kind, count
+from analysis.arrangement.groups import NAMES, Group, differences, plain, setting
+from analysis.wording.text import PLURAL, Kind, count
 
 _KEY_NOUNS: Final = NAMES | {
     'checkpoint.every': 'checkpoint interval',

@@ -7,11 +7,11 @@ from math import inf, isclose, isnan, nan
 from statistics import fmean
 from typing import Any, NamedTuple
 
-from analysis.groups import Group
-from analysis.load import Run
-from analysis.measures import Criterion
+from analysis.arrangement.groups import Group
 from analysis.metrics.curves import curve_before_divergence, has_diverged, round_ends
-from analysis.round_values import value_in_round
+from analysis.ranking.measures import Criterion
+from analysis.reading.load import Run
+from analysis.values.round_values import value_in_round
 from simulator.results.measures import standard_name
 from simulator.results.traces import last_requested
 

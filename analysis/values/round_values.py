@@ -7,10 +7,10 @@ from math import nan
 import pandas as pd
 import pyarrow.compute as pc
 
-from analysis.load import Run
 from analysis.metrics.cache import once
 from analysis.metrics.curves import round_ends
-from analysis.run_values import value_of
+from analysis.reading.load import Run
+from analysis.values.run_values import value_of
 
 _RECORDED_AS = {
     'time_per_call': 'collective_seconds',

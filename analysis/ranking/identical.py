@@ -6,11 +6,11 @@ from collections.abc import Hashable, Iterator
 from math import isnan
 from typing import Final
 
-from analysis.design import Design
-from analysis.groups import Group
-from analysis.load import Run
-from analysis.measures import Criterion
-from analysis.run_values import has_lost_model, value_of
+from analysis.arrangement.design import Design
+from analysis.arrangement.groups import Group
+from analysis.ranking.measures import Criterion
+from analysis.reading.load import Run
+from analysis.values.run_values import has_lost_model, value_of
 
 _RESULTS: Final = (
     'simulated_seconds', 'bytes_sent', 'messages', 'final_loss', 'final_accuracy', 'train_loss',

@@ -15,7 +15,7 @@ from typing import Any
 
 import numpy as np
 
-from analysis.factors import (
+from analysis.arrangement.factors import (
     NAMED,
     Factors,
     Topic,
@@ -29,10 +29,10 @@ from analysis.factors import (
     select_compared,
     variants_cross_data,
 )
-from analysis.grid import Grid, Level, build_grid
-from analysis.groups import Group, is_within, plain
-from analysis.load import at
-from analysis.naming import (
+from analysis.arrangement.grid import Grid, Level, build_grid
+from analysis.arrangement.groups import Group, is_within, plain
+from analysis.reading.load import at
+from analysis.wording.naming import (
     component_name,
     display_names,
     is_wrapper,
@@ -43,7 +43,7 @@ from analysis.naming import (
     spoken_key,
     with_noun,
 )
-from analysis.text import Kind, alike, join_items
+from analysis.wording.text import Kind, alike, join_items
 
 __all__ = ['Condition', 'Design', 'arrange', 'name_values']
 

@@ -2,7 +2,7 @@
 
 All variants share the random streams of a seed: seed 3 slows down the same workers in each of them.
 Variants are therefore compared seed by seed (paired). No interval is computed from fewer than
-`SEEDS` seeds. P-values and corrections for multiple comparisons are in `analysis.significance`.
+`SEEDS` seeds. P-values and corrections for multiple comparisons are in `significance`.
 """
 
 from __future__ import annotations

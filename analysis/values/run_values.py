@@ -11,12 +11,12 @@ from functools import partial
 from math import inf, isfinite, isnan, nan
 from typing import Final, NamedTuple
 
-from analysis.groups import Group
-from analysis.load import Run
+from analysis.arrangement.groups import Group
 from analysis.metrics import bus_bandwidth, call_seconds, curve, round_ends, simulated_seconds
 from analysis.metrics.layers import first_to_last
 from analysis.metrics.robustness import is_resilience, resilience
-from analysis.migration import infer_scopes
+from analysis.reading.load import Run
+from analysis.reading.migration import infer_scopes
 from simulator.results.measures import (
     CLIENT_COSTS,
     COSTS_TO_TARGET,

@@ -9,7 +9,7 @@ from typing import Any, Final
 
 import numpy as np
 
-from analysis.factors import (
+from analysis.arrangement.factors import (
     Factors,
     Topic,
     find_attack_factors,
@@ -17,8 +17,8 @@ from analysis.factors import (
     find_topics,
     settings_of,
 )
-from analysis.groups import Group, plain, request_order
-from analysis.run_values import even, value_of
+from analysis.arrangement.groups import Group, plain, request_order
+from analysis.values.run_values import even, value_of
 from simulator.results.measures import default_measure
 from simulator.results.what_if import index_file
 

@@ -11,10 +11,10 @@ from typing import NamedTuple
 
 import pandas as pd
 
-from analysis.groups import Group
-from analysis.load import Run, read_run
-from analysis.measures import Criterion
-from analysis.totals import find_varied_settings, with_ordered_quantities
+from analysis.arrangement.groups import Group
+from analysis.ranking.measures import Criterion
+from analysis.reading.load import Run, read_run
+from analysis.values.totals import find_varied_settings, with_ordered_quantities
 from simulator.diagnostics.errors import RunFolderError
 from simulator.results.what_if import CHANGES, read_index
 

@@ -10,14 +10,14 @@ from typing import Final, NamedTuple
 
 import numpy as np
 
-from analysis.endings import FINAL_VALUES
-from analysis.groups import Group
-from analysis.load import Run
-from analysis.measures import Criterion
+from analysis.arrangement.groups import Group
 from analysis.metrics.cache import once
 from analysis.metrics.curves import curve, curve_points, round_ends
-from analysis.significance import paired_test
-from analysis.text import count, number, quantity
+from analysis.ranking.measures import Criterion
+from analysis.ranking.significance import paired_test
+from analysis.reading.load import Run
+from analysis.values.endings import FINAL_VALUES
+from analysis.wording.text import count, number, quantity
 
 UNEQUAL: Final = 2.0
 """Ratio from which a report states that a variant had a larger budget than its rival."""

@@ -5,10 +5,10 @@ from __future__ import annotations
 from collections.abc import Sequence
 from typing import Final
 
-from analysis.groups import Group
-from analysis.load import Run
+from analysis.arrangement.groups import Group
 from analysis.metrics import curve
-from analysis.run_values import declared, has_lost_model
+from analysis.reading.load import Run
+from analysis.values.run_values import declared, has_lost_model
 from simulator.results.measures import Target, target_of
 from simulator.units import Seconds, parse_quantity
 

@@ -7,11 +7,11 @@ from collections.abc import Collection, Sequence
 from itertools import combinations
 from typing import Any
 
-from analysis.endings import TARGETS, ending
-from analysis.groups import Group
-from analysis.load import Run
+from analysis.arrangement.groups import Group
 from analysis.metrics import curve
-from analysis.run_values import scope_of
+from analysis.reading.load import Run
+from analysis.values.endings import TARGETS, ending
+from analysis.values.run_values import scope_of
 from simulator.results.measures import CLIENT_COLUMNS, CLIENT_COSTS
 
 _TRAINING_DATA = {

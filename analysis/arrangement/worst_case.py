@@ -7,12 +7,12 @@ from collections.abc import Mapping, Sequence
 from dataclasses import replace
 from typing import Any, NamedTuple
 
-from analysis.design import Design, arrange
-from analysis.factors import Factors, find_attack_factors, find_factors
-from analysis.groups import Group, unique_labels
-from analysis.load import Run
+from analysis.arrangement.design import Design, arrange
+from analysis.arrangement.factors import Factors, find_attack_factors, find_factors
+from analysis.arrangement.groups import Group, unique_labels
 from analysis.metrics.robustness import byzantine
-from analysis.naming import name_values
+from analysis.reading.load import Run
+from analysis.wording.naming import name_values
 
 
 class Pooled(NamedTuple):

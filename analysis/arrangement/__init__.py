@@ -1,0 +1,1 @@
+"""Arrange runs as a study: seeds, variants, conditions and their controls."""

@@ -1,0 +1,1 @@
+"""Choose a metric, test the differences between variants, and rank them."""

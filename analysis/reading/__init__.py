@@ -1,0 +1,1 @@
+"""Read stored runs, also those of earlier releases."""

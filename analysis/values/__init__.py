@@ -1,0 +1,1 @@
+"""Read the values of metrics from runs, and what they were measured on."""

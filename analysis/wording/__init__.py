@@ -1,0 +1,1 @@
+"""Put numbers, keys and conditions into words."""
