@@ -9,7 +9,7 @@ import numpy as np
 
 from simulator.registry import CATALOGUES
 from simulator.signatures import Plugin, install_plugins
-from simulator.training.gossip.protocols import Backlog, make_offers, passive
+from simulator.training.gossip.pairwise import Backlog, make_offers, passive
 from simulator.training.runtime import Programs
 from tests.claims.harness import train
 from tests.papers.harness import top_k

@@ -9,7 +9,7 @@ import pytest
 from simulator.diagnostics.errors import StalledError
 from simulator.registry import FAULTS, PROTOCOLS
 from simulator.training import Every
-from simulator.training.gossip.protocols import MAX_BACKLOG
+from simulator.training.gossip.pairwise import MAX_BACKLOG
 
 LINK = '0-1'
 FOR_A_WHILE = {

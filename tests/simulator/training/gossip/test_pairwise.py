@@ -12,7 +12,7 @@ from simulator.registry import ATTACKS
 from simulator.seeds import Seeds
 from simulator.training import Every
 from simulator.training.adversary import Adversary, Attackers
-from simulator.training.gossip.protocols import MAX_BACKLOG
+from simulator.training.gossip.pairwise import MAX_BACKLOG
 
 # The links here are slow, so a peer makes one offer per MAX_BACKLOG rounds.
 
