@@ -4,11 +4,12 @@ import tracemalloc
 
 import numpy as np
 import pytest
+from scipy.special import chdtri
 
 from simulator.learning.augmentation import Augmentation
 from simulator.learning.data.dataset import dataset
 from simulator.learning.data.shipped import digits
-from simulator.learning.heterogeneity import is_heterogeneous
+from simulator.learning.heterogeneity import _chi_squared_tail, is_heterogeneous
 from simulator.learning.learning import deal
 from simulator.registry import PARTITIONS
 from simulator.seeds import Seeds
@@ -51,3 +52,10 @@ def test_samples_in_memory_are_not_copied_whole():
     _, peak = tracemalloc.get_traced_memory()
     tracemalloc.stop()
     assert peak < inputs.nbytes / 10
+
+
+@pytest.mark.parametrize('degrees', [1, 2, 7, 63, 9_999, 10_000, 10_001])
+def test_the_chi_squared_tail_inverts_scipys_quantiles(degrees):
+    for tail in (1.0, 0.5, 1e-3, 1e-12):
+        statistic = chdtri(degrees, tail)
+        assert _chi_squared_tail(degrees, statistic) == pytest.approx(tail, rel=1e-8, abs=0)
