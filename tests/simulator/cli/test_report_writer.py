@@ -3,6 +3,8 @@
 from __future__ import annotations
 
 import json
+import subprocess
+import sys
 from contextlib import nullcontext
 from unittest.mock import Mock
 
@@ -40,9 +42,13 @@ def test_the_writer_produces_the_same_page_as_the_command(runs, tmp_path, monkey
     out = tmp_path / 'other' / 'report.html'
     monkeypatch.setattr(analysis.report, '_save', None)  # this process must not write it
 
-    with report_writer() as writer:
-        write_reports({out: runs}, writer)
+    on_answer = Mock()
 
+    with report_writer() as writer:
+        write_reports({out: runs}, writer, on_answer)
+
+    (_, sent), (_, stored) = (call.args for call in on_answer.call_args_list)
+    assert sent['blocks'] == stored['blocks']
     assert out.read_text() == expected
     assert capsys.readouterr().err == ''
 
@@ -73,7 +79,7 @@ def test_the_error_of_a_failed_writer_is_shown(runs, tmp_path, monkeypatch, caps
 
 def test_a_failed_report_says_that_the_runs_are_stored(tmp_path, monkeypatch):
     monkeypatch.chdir(tmp_path)
-    monkeypatch.setattr(analysis.report, 'write', Mock(side_effect=TypeError))
+    monkeypatch.setattr(analysis.report, 'answer_and_write', Mock(side_effect=TypeError))
     (tmp_path / 'study.yaml').write_text(json.dumps(SCENARIO))
     command = ['run', 'study.yaml', '--jobs', '1']
 
@@ -99,7 +105,7 @@ def test_only_the_command_line_starts_a_writer(is_command_line, options, starts,
     start = Mock(return_value=nullcontext())
     monkeypatch.delenv('BOSPHORUS_JOBS')
     monkeypatch.setattr('simulator.cli.report_writer.report_writer', start)
-    monkeypatch.setattr('simulator.sweep.parallelism.available_cores', lambda: 2)
+    monkeypatch.setattr('simulator.host.threads.available_cores', lambda: 2)
     monkeypatch.setattr(process, 'owns_process', lambda: is_command_line)
 
     result = CliRunner().invoke(main, ['run', 'quickstart', '--set', 'unknown=1', *options])
@@ -117,3 +123,51 @@ def test_a_report_whose_data_could_not_be_written_is_not_current(runs, tmp_path)
         write(runs, out)
 
     assert not is_current(runs, out)
+
+
+def test_the_answer_is_printed_once_and_before_the_figures(tmp_path, monkeypatch):
+    from analysis.report.render import page
+
+    def announce(*arguments, content=page.content):
+        sys.stderr.write('<figures>\n')
+        return content(*arguments)
+
+    monkeypatch.chdir(tmp_path)
+    monkeypatch.setattr(page, 'content', announce)
+    (tmp_path / 'study.yaml').write_text(json.dumps(SCENARIO))
+
+    first, repeated = (CliRunner().invoke(main, ['run', 'study.yaml']).stderr for _ in range(2))
+
+    answer = repeated.partition('\n\n')[2]
+    assert 'accuracy' in answer
+    assert first.partition('\n\n')[2] == f'{answer}<figures>\n'
+
+
+def run_python(code, folder):
+    return subprocess.check_output([sys.executable, '-c', code], cwd=folder, text=True)
+
+
+def test_the_writer_starts_before_the_slow_imports(tmp_path):
+    code = """
+import sys
+from simulator.cli import main, report_writer
+from simulator.host import process, threads
+process.claim_process()
+threads.available_cores = lambda: 2
+report_writer.Popen = lambda *_, **__: sys.exit(print(*sys.modules))
+main(['run', 'quickstart', '--jobs', 'auto'])
+"""
+    modules = {*run_python(code, tmp_path).split()}
+    assert modules & {'click', 'numpy', 'numba', 'pydantic', 'networkx'} == {'click'}
+
+
+def test_the_quickstart_loads_no_compiled_code_that_it_does_not_need(tmp_path):
+    code = """
+import sys
+from simulator.cli import main
+main(['run', 'quickstart', '--seed', '1', '--jobs', '1', '--no-report'], standalone_mode=False)
+print(*sys.modules)
+"""
+    modules = {*run_python(code, tmp_path).split()}
+    assert 'simulator.runner' in modules
+    assert not modules & {'scipy.special', 'simulator.learning.kernels.vector_operations'}

@@ -69,7 +69,7 @@ def test_processes_are_used_when_they_save_time(machine, runs, seconds, options,
 @pytest.mark.parametrize(('quota', 'cores'), [('max 100000', 16), ('250000 100000', 3)])
 def test_a_cpu_quota_limits_the_cores(tmp_path, monkeypatch, quota, cores):
     monkeypatch.setattr('os.sched_getaffinity', lambda pid: range(16), raising=False)
-    monkeypatch.setattr(parallelism, '_CGROUP', tmp_path)
+    monkeypatch.setattr('simulator.host.threads._CGROUP', tmp_path)
     (tmp_path / 'cpu.max').write_text(quota)
     assert parallelism.available_cores() == cores
 
