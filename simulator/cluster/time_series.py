@@ -12,14 +12,7 @@ import numpy as np
 from simpy.events import Event
 
 from simulator.cluster.cluster import Cluster
-from simulator.cluster.failures.outages import (
-    Outage,
-    Window,
-    act,
-    fail_links,
-    mend_links,
-    plan_outages,
-)
+from simulator.cluster.failures.outages import Outage, Window, act, fail_links, mend_links
 
 Events = Sequence[tuple[float, float]]
 
@@ -40,9 +33,7 @@ def apply_profiles(cluster: Cluster) -> None:
             between = np.isin(network.source, nodes) & np.isin(network.target, nodes)
             links = np.flatnonzero(between).tolist()
             begin, end = partial(fail_links, cluster, links), partial(mend_links, cluster, links)
-            times = _outage_windows(events, period)
-            plan_outages(cluster, links, times)
-            act(cluster, times, begin, end)
+            act(cluster, _outage_windows(events, period), begin, end, targets=links)
             setters += [partial(cluster.conditions.bandwidth.set_profiled, link) for link in links]
         if quantity != 'state':
             cluster.clock.process(_run_profile(cluster, _timeline(events, period), setters))
@@ -56,7 +47,8 @@ def _apply_host_outages(
     if crashes:
         cluster.crashable.add(device)
     outage = Outage(cluster, device, crashes=crashes)
-    act(cluster, _outage_windows(events, period), outage.begin, outage.end, revives=crashes)
+    times = _outage_windows(events, period)
+    act(cluster, times, outage.begin, outage.end, revives=crashes, targets=outage)
 
 
 def _run_profile(

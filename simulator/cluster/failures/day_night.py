@@ -78,7 +78,7 @@ def day_night(
         midpoints = sample_midpoints(**cluster.claim_fault_stream('day and night', device))
         start = float(midpoints[device]) - session['online'] / 2
         absences = _absences(start % period, session['online'], period)
-        act(cluster, absences, outage.begin, outage.end, revives=True)
+        act(cluster, absences, outage.begin, outage.end, revives=True, targets=outage)
 
 
 def _absences(first_start: float, online: float, period: float) -> Iterator[Window]:

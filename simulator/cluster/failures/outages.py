@@ -76,7 +76,7 @@ class Outage:
         settings = self._cluster.checkpointing
         delay = settings.restart if self._crashes and settings is not None else 0.0
         crash = [Crash(self._device)] if self._crashes else []
-        plan_outages(self._cluster, [*self._links, *crash], times, delay)
+        _plan_outages(self._cluster, [*self._links, *crash], times, delay)
         return delay
 
 
@@ -89,17 +89,22 @@ def act(
     revives: bool = False,
     crashed_device: int | None = None,
     heals: bool = True,
+    targets: Outage | Sequence[int] = (),
 ) -> None:
     """Start a background process that activates a fault during each time window.
 
     A fault in rounds acts as soon as the round is complete. The exception is a *crashed_device*
     that is not stateless: that stops or restarts programs, one of which is still executing then.
     If the end of a window *heals*, a blocked run waits for it.
+
+    *targets* is what *begin* takes down: an `Outage`, or the indices of links. With it and a list
+    of *times*, outages that continue each other forever count as permanent from the first one.
     """
     delay = 0.0
-    outage = getattr(begin, '__self__', None)  # the targets of other callables are unknown
-    if type(outage) is Outage and (begin, end) == (outage.begin, outage.end):
-        delay = outage._plan(times)  # noqa: SLF001 - not for plug-ins
+    if isinstance(targets, Outage):
+        delay = targets._plan(times)  # noqa: SLF001 - not for plug-ins
+    elif len(targets):
+        _plan_outages(cluster, targets, times)
     remaining = iter(times)
 
     def schedule_next_window() -> None:
@@ -181,7 +186,7 @@ def _text(moment: FaultTime) -> str:
     return str(moment) if isinstance(moment, AfterRounds) else f'{moment:g} s'
 
 
-def plan_outages(
+def _plan_outages(
     cluster: Cluster,
     targets: Sequence[Target],
     times: Iterable[tuple[FaultTime, FaultTime]],

@@ -1,14 +1,13 @@
 """Decide from when a link is down permanently, which makes messages use up their attempts.
 
 An outage that others continue forever is permanent from its start, like the undivided one. If that
-cannot be known in advance, and a message is dropped later because of it, the run warns.
+cannot be known in advance, the run warns.
 """
 
 from __future__ import annotations
 
 import math
 from collections.abc import Callable, Iterable, Sequence
-from functools import partial
 from typing import NamedTuple, TypeAlias
 
 from simulator.cluster.engine.clock import Clock
@@ -34,7 +33,7 @@ class Permanence:
     followers : dict
         The links that stay down for as long as another link is down, or a device is crashed.
     warning : str
-        The warning of a late drop, if there was one.
+        The warning that an outage was found to be permanent after it began, if one was.
     """
 
     def __init__(self, clock: Clock):
@@ -44,10 +43,8 @@ class Permanence:
         self._planned: dict[Target, list[tuple[Time, Time]]] = {}
         self._endless_starts: dict[Target, list[Time]] = {}  # a cache
         self._failing: list[Target] | None = None
-        self._down_since: dict[int, float] = {}
+        self._down_since: dict[int, float] = {}  # infinite once known to be permanent
         self._restored_at: dict[int, float] = {}
-        self._permanent: set[int] = set()
-        self._overdue: set[int] = set()  # a permanent outage would have dropped a message by now
 
     def plan(self, targets: Iterable[Target], windows: Sequence[tuple[Time, Time]]) -> None:
         """Record that *targets* will be down during *windows*."""
@@ -66,8 +63,9 @@ class Permanence:
         links.update(link for target in endless for link in self.followers.get(target, ()))
         if links:
             for link in sorted(links):
-                self._watch_for_late_drop(link)
-            self._permanent |= links
+                if self._down_since[link] < self._clock.now and not self.warning:
+                    self._warn(link)
+                self._down_since[link] = math.inf
             self._clock.fabric.never_restore(self._clock.now, sorted(links))
 
     def record_crash(self, device: int) -> None:
@@ -82,9 +80,6 @@ class Permanence:
             self._failing.append(link)
         if self._restored_at.pop(link, now) < now or link not in self._down_since:
             self._down_since[link] = now
-            self._overdue.discard(link)
-        elif self._missed_drop_time(link) < now:  # a crash is about to remove the evidence
-            self._overdue.add(link)
 
     def record_repair(self, link: int) -> None:
         """Record that the last active fault of *link* has ended."""
@@ -100,28 +95,13 @@ class Permanence:
             self._endless_starts[target] = _endless_starts(self._planned[target])
         return any(is_in_order(start, since) for start in self._endless_starts[target])
 
-    def _missed_drop_time(self, link: int) -> float:
-        """Return when *link* would first drop a message, had it been permanently down all along."""
-        if self.warning or link in self._permanent or self._down_since[link] == self._clock.now:
-            return math.inf
-        return self._clock.fabric.earliest_drop(link)
-
-    def _watch_for_late_drop(self, link: int) -> None:
-        now = self._clock.now
-        due = now if link in self._overdue else self._missed_drop_time(link)
-        if due <= now:
-            self._warn(link, now)
-        elif due < math.inf:  # a run that ends before then is not affected
-            self._clock.nap_until(due).callbacks.append(partial(self._warn, link, now))
-
-    def _warn(self, link: int, known_at: float, _event: object = None) -> None:
-        if self.warning:
-            return
+    def _warn(self, link: int) -> None:
+        known_at = self._clock.now
         network, since = self._clock.fabric.network, self._down_since[link]
         self.warning = (
             f'Several outages kept link {network.source[link]}>{network.target[link]} down from '
             f'{since:.9g} s on, but that was not known to be permanent until {known_at:.9g} s. '
-            'Messages were therefore retried for longer than in one permanent outage. Replace '
+            'Messages may have been retried for longer than in one permanent outage. Replace '
             f'these outages with one fault that has `at: {since:.9g} s` and no `until`.'
         )
         warn(self.warning, kind='assumption_violated')

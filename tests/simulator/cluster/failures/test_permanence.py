@@ -22,9 +22,11 @@ SENT = 2
 def outage(kind, at, until=None, device=1):
     def custom(cluster, seeds):
         pause, times = Outage(cluster, device), [(at, until or inf)]
-        act(cluster, iter(times) if kind == 'iterator' else times, pause.begin, pause.end)
+        windows = iter(times) if kind == 'iterator' else times
+        declared = {} if kind == 'undeclared' else {'targets': pause}
+        act(cluster, windows, pause.begin, pause.end, **declared)
 
-    if kind in ('custom', 'iterator'):
+    if kind in ('custom', 'iterator', 'undeclared'):
         return custom
     target = {'links': f'{device}-*'} if kind == 'link_down' else {'devices': device}
     start, end = (f'{time} s' if isinstance(time, int) else time for time in (at, until))
@@ -90,7 +92,7 @@ def test_a_restart_delay_can_close_a_gap(simulate, restart, expected):
     def crash(cluster, seeds):
         cluster.checkpointing = Checkpointing(save=1, restart=restart)
         down = Outage(cluster, 1, crashes=True)
-        act(cluster, [(1, 40)], down.begin, down.end, revives=True)
+        act(cluster, [(1, 40)], down.begin, down.end, revives=True, targets=down)
 
     assert last_attempt(simulate(crash, outage('link_down', 46))) == expected
 
@@ -119,9 +121,15 @@ def test_the_parts_can_hit_another_gpu_of_the_worker(simulate, kind):
 
 @pytest.mark.parametrize(
     'rest',
-    [('link_down', '1 rounds'), ('link_down', '4 rounds'), ('crash', '4 rounds'), ('iterator', 45)],
+    [
+        ('link_down', '1 rounds'),
+        ('link_down', '4 rounds'),
+        ('crash', '4 rounds'),
+        ('iterator', 45),
+        ('undeclared', 45),
+    ],
 )
-def test_an_unforeseeable_part_that_delays_a_drop_warns(simulate, rest):
+def test_an_unforeseeable_part_warns(simulate, rest):
     (warning,) = late_drops(simulate(outage('link_down', 1, 45), outage(*rest)))
     assert 'one fault that has `at: 1 s` and no `until`' in warning
     advised = simulate(outage(rest[0], 1))
@@ -129,23 +137,16 @@ def test_an_unforeseeable_part_that_delays_a_drop_warns(simulate, rest):
     assert not late_drops(advised)
 
 
-@pytest.mark.parametrize(('stop', 'count'), [(SENT + 24.9, 0), (SENT + 25.1, 1)])
-def test_only_a_run_that_reaches_the_drop_warns(simulate, stop, count):
-    run = simulate(outage('link_down', 1, 45), outage('link_down', '1 rounds'), stop=stop)
-    assert len(late_drops(run)) == count
-
-
 @pytest.mark.parametrize(
     'parts',
     [
-        [('link_down', 3, 45), ('link_down', '4 rounds')],
         [('link_down', 1, 30), ('link_down', 29, 35), ('link_down', '4 rounds')],
-        [('link_down', 1, 45), ('crash', '1 rounds')],
-        [('link_down', 1, 60), ('link_down', 1, 45, 2), ('link_down', '4 rounds', None, 2)],
+        [('link_down', 1), ('link_down', 5, 45), ('crash', '4 rounds')],
+        [('link_down', 1, 60), ('link_down', '4 rounds', None, 2)],
     ],
-    ids=['delivered before', 'delivered in a gap', 'lost in the crash', 'another link'],
+    ids=['after a gap', 'permanent already', 'another link'],
 )
-def test_parts_that_delay_no_drop_do_not_warn(simulate, parts):
+def test_an_outage_that_is_permanent_from_its_start_does_not_warn(simulate, parts):
     assert not late_drops(simulate(*(outage(*part) for part in parts)))
 
 
