@@ -25,6 +25,7 @@ def assert_same_bits(schedule, length, dtype=np.float32):
 def test_every_algorithm_keeps_its_order(name, ranks):
     schedule = COLLECTIVES[name](Ranks(ranks))
     assert_same_bits(schedule, LONG_CHUNK * schedule.chunks + 3)
+    assert_same_bits(schedule, 101)
 
 
 @pytest.mark.parametrize('dtype', [np.float32, np.float64])
