@@ -9,14 +9,11 @@ from analysis.arrangement.groups import Group
 from analysis.metrics import curve
 from analysis.reading.load import Run
 from analysis.values.run_values import declared, has_lost_model
+from simulator.results.learning_rates import TOTAL_COSTS
 from simulator.results.measures import Target, target_of
 from simulator.units import Seconds, parse_quantity
 
-TOTALS: Final = frozenset({
-    'simulated_seconds', 'wall_seconds', 'rounds', 'epochs', 'samples', 'updates', 'messages',
-    'bytes_sent', 'busiest_link', 'bytes_up', 'bytes_down', 'used_updates', 'late_updates',
-    'lost_updates', 'failed_rounds', 'wasted_samples', 'epsilon',
-})  # fmt: skip
+TOTALS: Final = frozenset(TOTAL_COSTS)
 """Metrics that grow with the length of a run."""
 
 FINAL_VALUES: Final = ('_accuracy', '_loss', '_perplexity')

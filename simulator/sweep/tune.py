@@ -16,11 +16,13 @@ from simulator.scenario.checks import check
 from simulator.signatures import Plugin, format_path
 from simulator.sweep.job import Job, Outcome
 from simulator.sweep.plan import Planner, plan
+from simulator.sweep.rates.messages import describe_fixed_rates
+from simulator.sweep.rates.walk import RateSearch
 from simulator.sweep.search import (
     FOLDER,
     Trial,
+    describe_condition,
     run_searches,
-    search_group_of,
     trial_spec,
     validation_settings,
     write_trials,
@@ -94,11 +96,18 @@ def tune(
     changed = [spec for spec in results if spec.tuned]
     for line in dict.fromkeys([*map(_describe_choice, changed), *_new_warnings(specs, changed)]):
         log(line)
+    _require_valid(changed, trials)
+    # A shard, which has its own file, knows only some of the rates.
+    if trials_file is None and any(isinstance(spec.search, RateSearch) for spec in changed):
+        log(f'\n{describe_fixed_rates(specs, results)}\n')
+    return results
+
+
+def _require_valid(changed: Sequence[RunSpec], trials: Sequence[Trial]) -> None:
     if problems := [problem for spec in changed for problem in _validation_errors(spec)]:
         raise ScenarioError(problems)
     if problems := [*dict.fromkeys(_split_errors(trials))]:
         raise ScenarioError(problems)
-    return results
 
 
 def _with_failure_warning(spec: RunSpec, trials: Iterable[Outcome]) -> RunSpec:
@@ -107,10 +116,12 @@ def _with_failure_warning(spec: RunSpec, trials: Iterable[Outcome]) -> RunSpec:
     errors = [trial.error for trial in own if trial.error]
     if not spec.tuned or not errors:
         return spec
+    remedy = 'Fix the error and run again'
+    if not isinstance(spec.search, RateSearch):
+        remedy += ', or remove the failing values from `search.over`'
     warning = Diagnostic(
         f'search: {len(errors)} of the trial runs failed and were ranked last, so the chosen '
-        'values may not be the best. Fix the error and run again, or remove the failing values '
-        f'from `search.over`. The first error was: {errors[0].splitlines()[0]}',
+        f'values may not be the best. {remedy}. The first error was: {errors[0].splitlines()[0]}',
         'assumption_violated',
     )
     return replace(spec, warnings=(*spec.warnings, warning))
@@ -157,9 +168,7 @@ def _validation_errors(spec: RunSpec) -> Iterator[Problem]:
 
 
 def _describe_choice(spec: RunSpec) -> str:
-    varied = [f'{key}={value}' for key, value in search_group_of(spec).items()]
-    where = f' where {", ".join(varied)}' if varied else ''
-    return f'tuned: {spec.variant}: {_format_values(spec.tuned)}{where}'
+    return f'tuned: {spec.variant}: {_format_values(spec.tuned)}{describe_condition(spec)}'
 
 
 def _format_values(values: Mapping[str, Any]) -> str:

@@ -1,0 +1,1 @@
+"""`--tune`: the `search` over the learning rate, its walk, and the YAML of its result."""
