@@ -56,6 +56,24 @@ def byzantine(run: Run) -> int:
     return sum(_count(section) for section in _roles(run).values())
 
 
+def attacking_roles(run: Run) -> list[Mapping[str, Any]]:
+    """Return the manifest's entry for each role that has Byzantine nodes."""
+    by_role = run.manifest.get('byzantine')
+    roles = by_role.values() if isinstance(by_role, Mapping) else ()
+    return [role for role in roles if role.get('nodes')]
+
+
+def is_undefended(run: Run) -> bool:
+    """Return whether a run averages all updates, without a filter."""
+    return 'mean' in (aggregation(run) or ()) and not _filters_updates(run)
+
+
+def attacks_partial_sums(run: Run) -> bool:
+    """Return whether attackers replaced the partial sums of an all-reduce."""
+    # An all-reduce with another rule also measures this error, but gathers whole vectors.
+    return 'lie_error' in run.summary and 'mean' in (aggregation(run) or ('mean',))
+
+
 def counted_inputs(run: Run) -> Mapping[str, Any]:
     """Return the counts of the rule's Byzantine inputs, or {} if the run has not stored them."""
     return run.manifest.get('byzantine_inputs') or {}

@@ -1,0 +1,133 @@
+"""A gap in accuracy gets a cause only from a control, whose values are those of a rerun."""
+
+from __future__ import annotations
+
+import pytest
+
+import bosphorus
+
+pytestmark = [pytest.mark.slow, pytest.mark.filterwarnings('ignore')]
+
+LEARNING = {'data': 'digits', 'model': 'linear', 'optimizer': {'sgd': {'lr': 0.5}}}
+SKEWED = LEARNING | {'partition': {'shards': {'per_worker': 1}}}
+FLIP = {'sign_flip': {'factor': 10}}
+ATTACK = 'adversary.workers.attack'
+
+
+def server(rule):
+    return {'training': {'parameter_server': {'aggregation': rule}}}
+
+
+RULES = {'Mean': server('mean'), 'Krum': server({'krum': {'f': 2}})}
+
+
+@pytest.fixture
+def simulate(tmp_path):
+    def run(attack, *, what_if=False, **changes):
+        scenario = {
+            'stop': {'rounds': 20},
+            'cluster': {'topology': {'star': {'workers': 10, 'servers': 1}}},
+            'learning': LEARNING,
+            'adversary': {'workers': {'count': 2, 'attack': attack}},
+            'variants': RULES,
+        }
+        return bosphorus.run(
+            scenario | changes, out=tmp_path, what_if=what_if, jobs=1, progress=False
+        )
+
+    return run
+
+
+def screen(results):
+    return ' '.join(repr(results).split())
+
+
+def score(results, variant):
+    totals = results.totals()
+    return f'{totals[totals.variant == variant].test_accuracy.mean():.3f}'
+
+
+@pytest.mark.parametrize('attack', [FLIP, {'alie': {'z': 1}}])
+def test_a_study_without_a_control_has_no_cause_and_names_what_if_once(simulate, attack):
+    text = screen(simulate(attack))
+    assert 'Why' not in text
+    assert text.count('--what-if') == 1
+    assert '--tune' not in text
+    assert 'traffic or latency' not in text
+
+
+@pytest.mark.parametrize(
+    'control',
+    [
+        {'what_if': True},
+        {'vary': {'adversary.workers.count': [0, 2]}},
+        {'vary': {ATTACK: ['none', FLIP]}, 'compare': {'by': 'final_accuracy'}},
+    ],
+)
+def test_a_control_gives_the_scores_with_and_without_the_attack(simulate, control):
+    clean, attacked = (score(simulate(attack), 'Mean') for attack in ('none', FLIP))
+    text = screen(simulate(FLIP, **control))
+    assert f'Mean scores {clean} without the attack and {attacked}' in text.partition('Why:')[2]
+    assert '--what-if' not in text
+    assert 'harm' not in text
+
+
+def test_a_variant_that_differs_in_more_than_the_attack_is_no_control(simulate):
+    other = {'adversary': {'workers': {'attack': 'none'}}, 'learning': {'batch_size': 8}}
+    text = screen(simulate(FLIP, variants=RULES | {'clean': server('mean') | other}))
+    assert 'Why' not in text
+    assert '--what-if' in text
+
+
+def test_a_control_with_another_default_f_says_so(simulate):
+    variants = {'Mean': server('mean'), 'Trimmed': server('trimmed_mean')}
+    vary = {'adversary.workers.count': [0, 2]}
+    assert '(f=0)' in screen(simulate(FLIP, variants=variants, vary=vary))
+
+
+def test_an_attack_that_helps_is_reported(simulate):
+    """Krum selects the attackers' near-mean instead of a gradient of one class."""
+    attack = {'alie': {'z': 0.1}}
+    results = simulate(attack, learning=SKEWED, what_if=True)
+    clean, attacked = score(simulate('none', learning=SKEWED), 'Krum'), score(results, 'Krum')
+    expected = f'helps Krum: it scores {clean} without the attack and {attacked} with it'
+    assert expected in screen(results)
+
+
+def test_an_attack_that_is_too_weak_is_reported_and_not_blamed(simulate):
+    slow = server('median') | {'learning': {'optimizer': {'sgd': {'lr': 0.02}}}}
+    variants = {'Mean': server('mean'), 'Slow': slow}
+    text = screen(simulate({'alie': {'z': 0.1}}, variants=variants, what_if=True))
+    assert 'Why: The attack is not the main cause: Slow scores' in text
+    assert 'does not even harm Mean' in text
+
+
+@pytest.mark.parametrize(
+    'control', [{'what_if': True}, {'vary': {'learning.partition': ['iid', SKEWED['partition']]}}]
+)
+def test_iid_data_is_a_control(simulate, control):
+    text = screen(simulate('none', learning=SKEWED, **control))
+    assert f'Krum scores {score(simulate("none"), "Krum")} with IID data' in text
+
+
+@pytest.mark.parametrize('counts', [[2], [1, 2]])
+def test_the_worst_attack_is_compared_with_none(simulate, counts):
+    vary = {ATTACK: ['zero', FLIP], 'adversary.workers.count': counts}
+    assert 'under its worst' in screen(simulate(FLIP, vary=vary, what_if=True))
+
+
+def test_a_missed_target_is_explained_by_its_control(simulate):
+    text = screen(simulate(FLIP, stop={'rounds': 30, 'accuracy': 0.6}, what_if=True))
+    assert 'without the attack and missed the target with it' in text
+
+
+@pytest.mark.parametrize(
+    ('attack', 'rule', 'differs'),
+    [('alie', 'mean', True), ('label_flip', 'mean', False), ('alie', 'median', False)],
+)
+def test_an_attack_on_partial_sums_is_not_equated_with_one_on_updates(
+    simulate, attack, rule, differs
+):
+    variants = {'ring': {'training': {'all_reduce': {'aggregation': rule}}}, 'server': server(rule)}
+    text = screen(simulate(attack, variants=variants))
+    assert ('with ring, an attacker replaces partial sums' in text) == differs
