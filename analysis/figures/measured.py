@@ -28,6 +28,7 @@ from analysis.figures.style import (
     name_rows,
     spans_decades,
 )
+from analysis.ranking.budget import is_cost
 from analysis.ranking.measures import Criterion
 from analysis.ranking.ranges import expected_range
 from analysis.ranking.verdict import Crossing, select_crossovers
@@ -134,8 +135,12 @@ def along(ax: Axes, design: Design, criterion: Criterion) -> Axes:
                 [bar] = ax.plot([x, x], span, color=colour, alpha=0.45, marker=ends)
                 mark(bar, variant=variant)
         drawn += [mean for mean in means if not np.isnan(mean)]
-    _axis(ax, design)
     log = criterion.measure.kind != 'share' and spans_decades(drawn, 1.0)
+    log_x = spans_decades([*names], 1.0)
+    if log and is_cost(criterion):
+        # Over a linear axis, a logarithmic one would make linear growth look saturating.
+        log = log_x = min(names) > 0
+    _axis(ax, design, log=log_x)
     if not log and min(drawn, default=0.0) >= 0 and criterion.by not in _LOSSES:
         ax.set_ylim(bottom=0)
     if outliers:
@@ -371,14 +376,12 @@ def heat_map_size(rows: int, columns: int) -> tuple[float, float]:
     return max(130.0 + 58.0 * columns, 440.0), 102.0 + max(27.0 * rows, min(48.0 * rows, 150.0))
 
 
-def _axis(ax: Axes, design: Design) -> None:
+def _axis(ax: Axes, design: Design, *, log: bool) -> None:
     places = [c.value for c in design.conditions]
     # include the values at which no variant has a point
     ax.update_datalim([(place, 0.0) for place in places], updatey=False)
     ax.autoscale_view()
-    measure(
-        ax, 'x', design.kind, design.axis, log=spans_decades(places, 1.0), integer=design.discrete
-    )
+    measure(ax, 'x', design.kind, design.axis, log=log, integer=design.discrete)
     if len(places) <= _TICKS or design.kind != 'number':  # in the units of the scenario
         shown = _fitting_ticks(ax, design.conditions)
         ax.set_xticks([c.value for c in shown], [literal(c.label) for c in shown])

@@ -29,7 +29,7 @@ LABELED_CELLS: Final = 10
 """Number of nodes up to which the cells of a matrix have room for their values."""
 
 _LABELED_BARS: Final = 13
-_MAX_LINEAR: Final = 30  # ratio of the highest bar to a typical one, beyond which that would vanish
+_SECOND_LINE: Final = 10.0  # points for the number of the other direction
 _AROUND_BARS: Final = 39.0  # points for a lane's heading, its numbers and the gap below it
 
 
@@ -69,43 +69,44 @@ def pair_loads(run: Run, per_round: bool) -> NDArray[np.float64]:
     return loads
 
 
-def _bar_lengths(
-    groups: Sequence[Group], per_round: bool
-) -> tuple[list[NDArray[np.float64]], bool]:
-    """Return the relative lengths of each group's bars, and whether they are logarithmic."""
-    loads = [node_loads(group.first, per_round) for group in groups]
-    typical = min(np.median(load[load > 0]) for load in loads)
-    if max(load.max() for load in loads) <= _MAX_LINEAR * typical:
-        return loads, False
-    floor = min(load[load > 0].min() for load in loads) / 3
-    return [np.log(np.maximum(load / floor, 1)) for load in loads], True
+def _format_load(sent: float, received: float) -> list[str]:
+    """Format a node's bytes, with one text per direction if they differ."""
+    up, down = quantity(sent, 'bytes'), quantity(received, 'bytes')
+    return [up] if up == down else [f'↑{up}', f'↓{down}']
+
+
+def is_one_sided(load: NDArray[np.float64]) -> bool:
+    """Return whether some node sent visibly more or less than it received."""
+    return any(len(_format_load(*sizes)) > 1 for sizes in np.unique(load, axis=0))
+
+
+def _lane_margins(loads: Sequence[NDArray[np.float64]]) -> NDArray[np.float64]:
+    return _AROUND_BARS + _SECOND_LINE * np.array([*map(is_one_sided, loads)], float)
 
 
 def node_lane_heights(groups: Sequence[Group], per_round: bool) -> NDArray[np.float64]:
     """Return the height of each group's lane in points, which follows its highest bar."""
-    peaks = np.array([lengths.max() for lengths in _bar_lengths(groups, per_round)[0]])
+    loads = [node_loads(group.first, per_round) for group in groups]
+    peaks = np.array([load.max() for load in loads])
     room = max(230 - _AROUND_BARS * len(groups), 24.0 * len(groups))
-    return np.asarray(_AROUND_BARS + peaks * min(room / peaks.sum(), 120 / peaks.max()))
+    return np.asarray(_lane_margins(loads) + peaks * min(room / peaks.sum(), 120 / peaks.max()))
 
 
 def node_bars(ax: Axes, groups: Sequence[Group], *, per_round: bool) -> Axes:
     """Plot the bytes that each host sent and received, with one lane per group on one scale."""
-    by_group, is_log = _bar_lengths(groups, per_round)
-    count, most = max(map(len, by_group)), max(lengths.max() for lengths in by_group)
+    loads = [node_loads(group.first, per_round) for group in groups]
+    count, most = max(map(len, loads)), max(load.max() for load in loads)
     heights, block = node_lane_heights(groups, per_round), block_size(count)
     bottom = float(heights.sum())
     set_up_lanes(ax, bottom + 22)
     ax.set_axis_off()
     ax.set_xlim(-0.5, block * ceil(count / block) - 0.5)
-    scale = (heights.max() - _AROUND_BARS) / most
-    for group, lengths, height, end in zip(
-        groups, by_group, heights, heights.cumsum(), strict=True
-    ):
-        load = node_loads(group.first, per_round)
+    scale = (heights - _lane_margins(loads)).max() / most
+    for group, load, height, end in zip(groups, loads, heights, heights.cumsum(), strict=True):
         base, variant = end - 11, group.index
         write_heading(ax, end - height, group, _describe_busiest(group.first, load))
         starts = np.arange(0, len(load), block)
-        bars, centers = np.maximum.reduceat(lengths, starts), starts + (block - 1) / 2
+        bars, centers = np.maximum.reduceat(load, starts), starts + (block - 1) / 2
         for side, sizes in enumerate(bars.T):
             boxes = [
                 rectangle(x, x + (side - 0.5) * 0.8 * block, base, base - max(0.6, size * scale))
@@ -115,28 +116,31 @@ def node_bars(ax: Axes, groups: Sequence[Group], *, per_round: bool) -> Axes:
             draw_shapes(ax, boxes, variant, color=look(variant).colour, alpha=1 - 0.55 * side)
         if count <= _LABELED_BARS:
             labels = [
-                (node, base - lengths[node].max() * scale - 6, quantity(size, 'bytes'))
-                for node, size in enumerate(load.max(axis=1).tolist())
+                (node, base - max(sizes) * scale - 6 - line * _SECOND_LINE, text)
+                for node, sizes in enumerate(load.tolist())
+                for line, text in enumerate(reversed(_format_load(*sizes)))
             ]
-            write_labels(ax, labels, variant=variant, size=min(8.5, 88 / count))
+            write_labels(ax, labels, variant=variant, size=min(8.5, 80 / count))
         draw_shapes(
             ax, [[(x, base) for x in ax.get_xlim()]], variant, color=RULE, linewidth=0.8, zorder=0
         )
     ticks: list[Label] = [(node, bottom - 2, f'{node:,}') for node in node_ticks(count)]
-    title = f'node (left bar: sent; right bar: received{"; logarithmic heights" * is_log})'
+    title = 'node (left bar: sent; right bar: received)'
     write_labels(ax, [*ticks, ((count - 1) / 2, bottom + 14, title)], color=MUTED, size=9.5)
     return ax
 
 
 def _describe_busiest(run: Run, load: NDArray[np.float64]) -> str:
     sizes = load.max(axis=1)
-    first, *ties = np.flatnonzero(sizes >= TIE * sizes.max())
-    most, used = quantity(sizes.max(), 'bytes'), sizes[sizes > 0]
+    first, *others = np.flatnonzero(sizes >= TIE * sizes.max())
+    ties = [node for node in others if _format_load(*load[node]) == _format_load(*load[first])]
+    most, used = ' '.join(_format_load(*load[first])), load[sizes > 0]
     if len(used) == 1 + len(ties):
         return f'{most} at each of {len(used):,} nodes'
     name = f'{hosts(run)["role"].iloc[first] or "host"} {first}'
     more = f' and {len(ties):,} more' if ties else ''
-    return f'{name}{more}: {most}; median {quantity(float(np.median(used)), "bytes")}'
+    median = ' '.join(_format_load(*np.median(used, axis=0)))
+    return f'{name}{more}: {most}; median {median}'
 
 
 def pair_matrix(ax: Axes, group: Group, *, per_round: bool, most: float) -> Axes:

@@ -16,7 +16,7 @@ from analysis.metrics.curves import curve, curve_points, round_ends
 from analysis.ranking.measures import Criterion
 from analysis.ranking.significance import paired_test
 from analysis.reading.load import Run
-from analysis.values.endings import FINAL_VALUES
+from analysis.values.endings import FINAL_VALUES, TOTALS, ending, stop_limit
 from analysis.wording.text import count, number, quantity
 
 UNEQUAL: Final = 2.0
@@ -52,6 +52,26 @@ class EqualTime(NamedTuple):
 def is_final_value(criterion: Criterion) -> bool:
     """Return whether the metric scores the trained model, and so depends on the budget."""
     return criterion.by.endswith(FINAL_VALUES)
+
+
+def is_time(criterion: Criterion) -> bool:
+    """Return whether a metric is a simulated time or a rate per simulated second."""
+    is_rate = criterion.by in ('throughput', 'mfu') or criterion.by.endswith('_per_second')
+    is_timed = criterion.measure.kind in ('seconds', 'bus_bandwidth') or is_rate
+    return is_timed and 'wall_second' not in criterion.by
+
+
+def is_cost(criterion: Criterion) -> bool:
+    """Return whether a metric measures time, traffic, memory or work."""
+    is_amount = criterion.measure.kind == 'bytes' or criterion.by in TOTALS
+    return is_time(criterion) or is_amount or criterion.to_target or bool(criterion.metered)
+
+
+def have_equal_time(groups: Sequence[Group]) -> bool:
+    """Return whether the same `stop.time` ended all runs that did not diverge."""
+    runs = [run for group in groups for run in group.runs if ending(run)]
+    limits = {stop_limit(run, 'time') for run in runs}
+    return len(limits) == 1 and all(ending(run) == 'time' for run in runs)
 
 
 def common_budget(groups: Sequence[Group]) -> str:

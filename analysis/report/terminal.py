@@ -9,7 +9,7 @@ import re
 from collections.abc import Iterator, Sequence
 from itertools import product, zip_longest
 from textwrap import fill, wrap
-from typing import Final, TypedDict
+from typing import Final, NotRequired, TypedDict
 
 WIDTH: Final = 100
 """Maximum width of a paragraph, and the width of the table if that of the terminal is unknown."""
@@ -30,12 +30,14 @@ Rows = Sequence[Sequence[str]]
 class TextTable(TypedDict):
     """A table whose first row holds the headings, and whose first column holds the names.
 
-    If it `is_sweep`, all columns are equally important. Otherwise the first ones matter most.
+    If it `is_sweep`, all columns are equally important. Otherwise the first ones matter most. The
+    indented rows named in `essential` are never omitted.
     """
 
     rows: Rows
     note: str
     is_sweep: bool
+    essential: NotRequired[Sequence[str]]
 
 
 Block = str | TextTable
@@ -81,7 +83,8 @@ def _forms(table: TextTable) -> Iterator[tuple[Rows, str]]:
     if len(rows) <= _MAX_DETAILED_ROWS or not table['is_sweep']:
         yield rows, ''
     if table['is_sweep']:
-        values = [row for row in rows if not row[0].startswith(INDENT)]
+        essential = table.get('essential', ())
+        values = [row for row in rows if not row[0].startswith(INDENT) or row[0] in essential]
         omission = 'The report has more in each cell.' if len(values) < len(rows) else ''
         rows, means = values, _without_deviations(values, 1)
         yield from ((form, omission) for form in (rows, _transpose(rows)))

@@ -20,7 +20,7 @@ from analysis.figures.curves import (
 )
 from analysis.figures.style import LOOKS
 from analysis.metrics import AXES, curve
-from analysis.metrics.curves import has_diverged
+from analysis.metrics.curves import has_diverged, with_substitute
 from analysis.report.figures.panels import HALF, Figure, Mark, Panel, sample
 from analysis.report.study import Study
 from analysis.values.run_values import scope_of
@@ -40,7 +40,7 @@ _SMALL: Final = (340.0, 220.0)
 
 def has_curve(g: Group, metric: str) -> bool:
     """Return whether a group recorded *metric* more than once, or diverged after recording it."""
-    records = curve(g.first)
+    records = with_substitute(g.first, metric)
     return metric in records and int(records[metric].count()) > (not has_diverged(g.first))
 
 
@@ -78,7 +78,11 @@ def _has_only_ends(group: Group, metric: str) -> bool:
     """Return whether a curve is a straight line over several rounds, for lack of evaluations."""
     run = group.first
     has_middle = (run.summary.get('rounds') or 0) > 2 and not has_diverged(run)
-    return has_middle and has_curve(group, metric) and int(curve(run)[metric].count()) == 2
+    return (
+        has_middle
+        and has_curve(group, metric)
+        and int(with_substitute(run, metric)[metric].count()) == 2
+    )
 
 
 def _is_drawn(group: Group, metric: str) -> bool:

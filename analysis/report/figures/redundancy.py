@@ -11,8 +11,10 @@ from numpy.typing import NDArray
 
 from analysis.arrangement.groups import Group
 from analysis.figures.measured import plotted_values
-from analysis.metrics import ACTIVITIES, activity_shares, by_link, curve, simulated_seconds
-from analysis.metrics.curves import curve_points
+from analysis.metrics import ACTIVITIES, activity_shares, by_link, simulated_seconds
+from analysis.metrics.curves import curve_points, with_substitute
+from analysis.metrics.rounds import round_seconds
+from analysis.ranking.budget import is_cost
 from analysis.ranking.measures import Criterion
 from analysis.ranking.ranges import expected_range
 
@@ -22,11 +24,13 @@ FEW_CELLS: Final = 3
 """Number of values up to which a table is read as fast as their plot."""
 
 _TOLERANCE: Final = 0.005  # fraction of the largest value, about the width of a line
+_SAME_COST: Final = 0.03  # relative; covers the time of most aggregation rules
 _DOMINANT: Final = 0.95  # fraction from which one part of a breakdown fills its bar
 
 
 def _curve_values(group: Group, metric: str) -> Floats:
-    curves = [records for records in map(curve, group.runs) if metric in records]
+    tables = (with_substitute(run, metric) for run in group.runs)
+    curves = [records for records in tables if metric in records]
     return np.concatenate([curve_points(records, 'rounds', metric) for records in curves])
 
 
@@ -60,6 +64,26 @@ def is_same_for_all(key: str, metric: str, groups: Sequence[Group]) -> bool:
             values.shape == first.shape and (np.abs(values - first) <= tolerance).all()
             for values in others
         )
+
+
+def have_same_costs(criterion: Criterion, groups: Sequence[Group]) -> bool:
+    """Return whether several groups take the same time in each round, and load each link alike."""
+    if len(groups) < 2:
+        return False
+    if is_cost(criterion) and len({*map(criterion.format_mean, groups)}) > 1:
+        return False  # however small, that difference is the result
+    first, *others = map(_cost_values, groups)
+    return all(
+        values.shape == first.shape and np.allclose(values, first, rtol=_SAME_COST, atol=0)
+        for values in others
+    )
+
+
+def _cost_values(group: Group) -> Floats:
+    keys = 'simulated_seconds', 'bytes', 'messages'
+    totals = np.mean([[run.summary.get(key) or 0 for key in keys] for run in group.runs], axis=0)
+    links = group.first.table('links', ['bytes', 'bandwidth_bps']).to_numpy(float)
+    return np.concatenate([totals, round_seconds(group.first), links.ravel()])
 
 
 def has_one_part(key: str, groups: Sequence[Group]) -> bool:

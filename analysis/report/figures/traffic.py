@@ -20,6 +20,7 @@ from analysis.figures.lanes import AXIS_HEIGHT
 from analysis.figures.nodes import (
     LABELED_CELLS,
     block_size,
+    is_one_sided,
     node_bars,
     node_lane_heights,
     node_loads,
@@ -38,6 +39,7 @@ from analysis.figures.rates import (
 )
 from analysis.figures.style import USE_COLOURS
 from analysis.metrics import hosts, whole
+from analysis.metrics.events import fault_periods
 from analysis.metrics.latency import payload_latency
 from analysis.metrics.rates import fullest_link, link_rates
 from analysis.reading.load import Run
@@ -71,8 +73,9 @@ def rate_figure(study: Study, *, is_requested: bool, is_close_up: bool = False) 
     def plotted(run: Run) -> NDArray[np.float64]:
         return np.hstack(
             [
-                np.r_[(link.id, link.bandwidth, *link_rates(run, link.id, table))]
+                np.r_[(link.id, link.bandwidth, *link_rates(run, link.id, name))]
                 for link in fullest_link(run)
+                for name in dict.fromkeys([table, 'traffic'])  # runs may differ outside a close-up
             ]
         )
 
@@ -85,13 +88,18 @@ def rate_figure(study: Study, *, is_requested: bool, is_close_up: bool = False) 
     marks = 'One direction is drawn upward, the other downward.'
     if is_close_up:
         key, title = 'close-up', 'Close-up of the fullest link'
-        marks = 'Dotted: ends of rounds.'
+        marks = join_sentences('Dotted: ends of rounds.', _name_missed_faults(lanes))
     caption = join_sentences(
         marks, _describe_scales(lanes), missing, equal, study.which_seed, condition
     )
     size = HALF[0], AXIS_HEIGHT + len(groups) * rate_lane_height(len(groups))
     panel = Panel(key, partial(link_rate, groups=groups, table=table), size)
     return Figure(key, title, caption, [panel], _rate_legend(lanes))
+
+
+def _name_missed_faults(lanes: Sequence[Lane]) -> str:
+    groups = [lane.group for lane in lanes if fault_periods(lane.group.first) and not lane.faults]
+    return f'The faults are outside these rounds for: {list_names(groups)}.' if groups else ''
 
 
 def _describe_scales(lanes: Sequence[Lane]) -> str:
@@ -131,7 +139,7 @@ def node_figure(study: Study, *, is_requested: bool) -> Figure | None:
     block = block_size(max(map(len, loads)))
     is_from_links = any(not g.first.rows('hosts') and not whole(g.first) for g in groups)
     caption = join_sentences(
-        'Numbers give the larger of sent and received.',
+        '↑: sent; ↓: received.' if any(map(is_one_sided, loads)) else '',
         f'A bar is the maximum of {block} nodes.' if block > 1 else '',
         'Bytes after the last round are included.'
         if per_round and any(map(_has_later_bytes, groups))

@@ -9,6 +9,7 @@ from markupsafe import Markup
 
 from analysis.report.phrases import say
 from analysis.report.render.escaping import fragments
+from analysis.report.tables.display import fold_equal_columns
 from analysis.report.tables.results import Row, Table
 from analysis.report.terminal import INDENT, NO_BREAK, Block, TextTable, lay_out
 
@@ -66,6 +67,7 @@ def plain_text(sentence: str) -> str:
 
 def _text_table(table: Table) -> TextTable:
     """Convert a table to text. A grid is not sorted, so its bold cells get a star."""
+    table = fold_equal_columns(table)
     rows, note = table.rows, table.note
     if table.has_bold and table.is_sweep:
         note += f' *: {table.bold}.'
@@ -75,7 +77,9 @@ def _text_table(table: Table) -> TextTable:
         rows = [*rows[: MAX_ROWS - 1], rows[-1]]
     lines = [[*map(plain_text, [table.first, *table.head])]]
     lines += [line for row in rows for line in _lines(table, row)]
-    return TextTable(rows=lines, note=_paragraph(note.strip()), is_sweep=table.is_sweep)
+    note = '\n'.join(map(_paragraph, filter(None, [table.common, note.strip()])))
+    essential = [INDENT + label for label in table.essential]
+    return TextTable(rows=lines, note=note, is_sweep=table.is_sweep, essential=essential)
 
 
 def _lines(table: Table, row: Row) -> Iterator[list[str]]:

@@ -17,6 +17,7 @@ from analysis.figures.style import INK, MUTED, RULE, fit, font_families, panel, 
 from analysis.report.figures.panels import Figure, Panel, color_of
 from analysis.report.render.escaping import fragments
 from analysis.report.render.page import Content, Section
+from analysis.report.tables.display import fold_equal_columns, with_measurement_rows
 from analysis.report.tables.results import Table
 
 MARGIN: Final = 48.0  # points
@@ -144,7 +145,10 @@ def _note(pdf: FPDF, sentence: str, size: float = 8) -> None:
 
 def _rows(table: Table) -> list[list[str]]:
     rows = [[table.first, *table.head]]
-    rows += [[row.name, *(cell.text + cell.suffix for cell in row.cells)] for row in table.rows]
+    rows += [
+        ['   ' * row.is_indented + row.name, *(cell.text + cell.suffix for cell in row.cells)]
+        for row in table.rows
+    ]
     limit = MAX_CELL_LENGTH
     return [[text if len(text) <= limit else f'{text[:limit]}…' for text in row] for row in rows]
 
@@ -154,6 +158,7 @@ def _table(pdf: FPDF, table: Table) -> None:
 
     Each part repeats the first column.
     """
+    table = with_measurement_rows(fold_equal_columns(table))
     rows = _rows(table)
     pdf.set_font(_FONT, 'B', TABLE_FONT_SIZE)
     widths = [_column_width(pdf, column) for column in zip(*rows, strict=True)]

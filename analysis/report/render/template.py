@@ -13,6 +13,11 @@ from markupsafe import Markup
 
 from analysis.report.phrases import message
 from analysis.report.render.escaping import FILTERS
+from analysis.report.tables.display import (
+    fold_equal_columns,
+    measurement_widths,
+    with_measurement_rows,
+)
 
 _FOLDER: Final = Path(__file__).parent / 'templates'
 
@@ -28,7 +33,12 @@ def template(name: str) -> Any:
         lstrip_blocks=True,
         keep_trailing_newline=True,
     )
-    environment.filters |= FILTERS | {'message': message}
+    environment.filters |= FILTERS | {
+        'message': message,
+        'fold_equal_columns': fold_equal_columns,
+        'measurement_widths': measurement_widths,
+        'with_measurement_rows': with_measurement_rows,
+    }
     return environment.get_template(name)
 
 

@@ -74,7 +74,7 @@ class Agreement:
         ranges = ['reference range'] if self._has_ranges else []
         head = [self._criterion.title, 'reference', *ranges, 'agrees']
         rows = [Row(cell.group.index, self._label(cell), self._row(cell)) for cell in self.cells]
-        return Table(self._title(), 'variant', head, rows, self._note())
+        return Table(self._title(), 'variant', head, rows, self._note(), result_columns=len(head))
 
     def frame(self) -> pd.DataFrame:
         """Return the table as numbers."""

@@ -117,7 +117,14 @@ class _Analysis:
         rows = [self._row(group, changes) for group in groups]
         head = ['unchanged', *(CHANGES[change].label for change in changes)]
         return Table(
-            'What if', 'variant', head, rows, self._note(), is_sweep=True, bold='helps most'
+            'What if',
+            'variant',
+            head,
+            rows,
+            self._note(),
+            is_sweep=True,
+            bold='helps most',
+            result_columns=len(head),
         )
 
     def _row(self, group: Group, changes: Sequence[str]) -> Row:

@@ -7,7 +7,7 @@ them in the text, or can change them.
 from __future__ import annotations
 
 from collections.abc import Iterable, Sequence
-from dataclasses import dataclass
+from dataclasses import dataclass, field, replace
 from string import Formatter
 from typing import Final, Literal, NamedTuple
 
@@ -37,9 +37,13 @@ class Part(NamedTuple):
 
 @dataclass(frozen=True)
 class Phrase:
-    """A sequence of words, names and code. `str` gives its plain text."""
+    """A sequence of words, names and code. `str` gives its plain text.
+
+    Phrases with the same `topic` make the same point, with other variants and numbers.
+    """
 
     parts: tuple[Part, ...] = ()
+    topic: tuple[str, ...] = field(default=(), compare=False)
 
     def __add__(self, other: Phrase | str) -> Phrase:
         return _concatenate([self, other])
@@ -55,6 +59,14 @@ class Phrase:
 
     def __html__(self) -> Markup:
         return Markup('').join(_TEMPLATES[part.kind].format(part.text) for part in self.parts)
+
+    def about(self, *subjects: object) -> Phrase:
+        """Return the phrase with a topic that is narrowed to *subjects*."""
+        return replace(self, topic=(*self.topic, *map(str, subjects)))
+
+    def texts(self, kind: str) -> list[str]:
+        """Return the texts of the parts of one kind."""
+        return [part.text for part in self.parts if part.kind == kind]
 
     @property
     def word_count(self) -> int:
@@ -87,12 +99,13 @@ def compose(template: str, *values: object) -> Phrase:
     """
     pieces: list[Phrase | str] = []
     remaining = iter(values)
-    for literal, field, spec, _ in Formatter().parse(template):
+    for literal, slot, spec, _ in Formatter().parse(template):
         pieces.append(with_code(literal))
-        if field is not None:
+        if slot is not None:
             value = next(remaining)
             pieces.append(value if isinstance(value, Phrase) else format(value, spec or ''))
-    return _concatenate(pieces)
+    phrase = _concatenate(pieces)
+    return phrase.about(template, *phrase.texts('code'))
 
 
 def with_code(message: str) -> Phrase:
