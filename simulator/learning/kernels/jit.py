@@ -14,6 +14,7 @@ import numpy as np
 from numba import njit
 from numpy.typing import NDArray
 
+from simulator.host import numba_internals
 from simulator.host.processor import vector_bits
 from simulator.learning.arrays import freeze_array
 
@@ -28,8 +29,12 @@ _CONSTANT_SOURCES = ('models/activations.py', 'models/normalization.py')
 
 _CACHE_LINE = 64
 # Kernels allocate nothing, so they need no reference counts.
-_OPTIONS: dict[str, Any] = {'error_model': 'numpy', 'no_cfunc_wrapper': True, '_nrt': False}
-_INTERNAL: dict[str, Any] = {**_OPTIONS, 'no_cpython_wrapper': True}
+_OPTIONS: dict[str, Any] = {
+    'error_model': 'numpy',
+    **numba_internals.NO_C_WRAPPER,
+    **numba_internals.NO_REFERENCE_COUNTS,
+}
+_INTERNAL: dict[str, Any] = {**_OPTIONS, **numba_internals.NO_WRAPPERS}
 
 
 def kernel(function: Function) -> Function:
@@ -40,12 +45,7 @@ def kernel(function: Function) -> Function:
     # numba names the cache files after the function. Processors of different widths that share a
     # folder must not write to the same files.
     function.__qualname__ += f'_{vector_bits()}'
-    dispatcher = njit(cache=True, nogil=True, **_OPTIONS)(function)
-    # By default, numba's cache tracks only the function's own file, not those of its callees.
-    index = dispatcher._cache._cache_file  # noqa: SLF001
-    index._source_stamp = _source_hash()  # noqa: SLF001
-    # It checks the stamp only after unpickling the argument types, which may no longer exist.
-    index._version = f'{index._version} {_source_hash()}'  # noqa: SLF001
+    dispatcher = numba_internals.compile_cached(function, _source_hash(), nogil=True, **_OPTIONS)
     return cast('Function', dispatcher)
 
 

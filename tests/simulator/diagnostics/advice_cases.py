@@ -20,6 +20,7 @@ from bosphorus.plugin import Schedule, algorithm, nesterov
 from simulator.calibration.calibrate import Calibration, Overrides, calibrate, read_file
 from simulator.cli import calibrate as calibrate_command
 from simulator.cluster.devices.presets import stack_profile
+from simulator.host import numba_internals
 from simulator.learning.data import downloads, huggingface_columns
 from simulator.recording.folder import note
 from simulator.recording.store import STORE
@@ -782,6 +783,14 @@ def nested_function(followed):
         return vectors[0]
 
     run(server(aggregation=first), jobs=1 if followed else 2)
+
+
+@case('uncached_kernel')
+def newer_numba(followed):
+    run({}, out='compiled')
+    index = numba_internals._INDEX if followed else '_renamed'
+    with mock.patch.object(numba_internals, '_INDEX', index):
+        assert not run({}).failed
 
 
 @case('other_device')
