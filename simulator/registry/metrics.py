@@ -19,9 +19,12 @@ class MetricProperties(Properties):
     ----------
     best : {'lowest', 'highest'}
         The direction in which the metric improves, for targets, searches and rankings.
+    data : {'training_set', 'test_set'}
+        The samples that the metric reads. A search replaces the test set by validation samples.
     """
 
     best: Literal['lowest', 'highest'] = 'lowest'
+    data: Literal['training_set', 'test_set'] = 'training_set'
 
     def __post_init__(self) -> None:
         super().__post_init__()
@@ -29,6 +32,19 @@ class MetricProperties(Properties):
             raise ValueError(
                 f"MetricProperties: `best` must be 'lowest' or 'highest', found {self.best!r}."
             )
+        if self.data not in ('training_set', 'test_set'):
+            raise ValueError(
+                "MetricProperties: `data` must be 'training_set' or 'test_set', found "
+                f'{self.data!r}.'
+            )
+
+
+@dataclass(frozen=True, kw_only=True)
+class ClassMeasureProperties(MetricProperties):
+    """Marks a built-in measure of the confusion matrix, which every summary has."""
+
+    best: Literal['lowest', 'highest'] = 'highest'
+    data: Literal['training_set', 'test_set'] = 'test_set'
 
 
 @dataclass(frozen=True, kw_only=True)
@@ -54,6 +70,9 @@ RUN_METRICS = Catalogue(
     {
         'objective': f'{_BUILTIN}:objective',
         'squared_gradient_norm': f'{_BUILTIN}:squared_gradient_norm',
+        'balanced_accuracy': f'{_BUILTIN}:balanced_accuracy',
+        'macro_f1': f'{_BUILTIN}:macro_f1',
+        'worst_class_accuracy': f'{_BUILTIN}:worst_class_accuracy',
         'train_set_loss': f'{_BUILTIN}:train_set_loss',
         'gradient_norms': f'{_BUILTIN}:gradient_norms',
         'dead_units': f'{_BUILTIN}:dead_units',

@@ -20,6 +20,7 @@ from simulator.training.declaration.algorithm import algorithm
 from simulator.training.declaration.withholding import WAITS_UNTIL_TIMEOUT
 from simulator.training.run_info import RunInfo
 from simulator.training.runtime import Message, Node, Steps, Vector
+from simulator.training.runtime.node import record_filter
 from simulator.units import Seconds
 
 Count = Annotated[int, Ge(1)]
@@ -337,7 +338,9 @@ def gauntlet(
                 ', so it applied no update. Reduce `f`, or increase `timeout`.',
                 kind='empty_rounds',
             )
-        elif best:
+            best = []
+        record_filter(node, changes, best)
+        if best:
             update = yield node.aggregate(normalized(node, best))
             node.apply(update)
             downloads.publish(best)

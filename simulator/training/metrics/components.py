@@ -6,8 +6,8 @@ import numpy as np
 
 from simulator.learning.objective import Weighting
 from simulator.learning.probe import check_grams, check_hidden
-from simulator.registry.metrics import ProbeProperties
-from simulator.training.metrics.view import RunView, probe_model
+from simulator.registry.metrics import ClassMeasureProperties, ProbeProperties
+from simulator.training.metrics.view import RunView, measure_classes, probe_model
 
 
 def objective(view: RunView, *, weighting: Weighting = 'samples') -> float:
@@ -33,6 +33,24 @@ def squared_gradient_norm(view: RunView, *, weighting: Weighting = 'samples') ->
         Whether every sample or every worker has the same weight in the objective.
     """
     return float(np.sum(view.gradient(view.model, weighting=weighting) ** 2))
+
+
+@ClassMeasureProperties()
+def balanced_accuracy(view: RunView) -> float:
+    """Measure the mean of the accuracies per class, over the classes in the test data."""
+    return measure_classes(view)['balanced_accuracy']
+
+
+@ClassMeasureProperties()
+def macro_f1(view: RunView) -> float:
+    """Measure the mean of the F1 scores per class, over the classes in the test data."""
+    return measure_classes(view)['macro_f1']
+
+
+@ClassMeasureProperties()
+def worst_class_accuracy(view: RunView) -> float:
+    """Measure the lowest accuracy of a class in the test data."""
+    return measure_classes(view)['worst_class_accuracy']
 
 
 @ProbeProperties()

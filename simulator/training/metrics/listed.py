@@ -7,7 +7,7 @@ from functools import partial
 
 from simulator.diagnostics.notices import warn
 from simulator.learning.objective import Weighting
-from simulator.registry.metrics import ProbeProperties
+from simulator.registry.metrics import ClassMeasureProperties, ProbeProperties
 from simulator.signatures import Choice
 from simulator.signatures.guard import warn_on_failure
 from simulator.training.metrics.view import ObservedRun, RunView, reads_of
@@ -28,7 +28,9 @@ class ListedMetrics(Monitor):
         self._others = [metric for metric in scalars if metric not in self._targeted]
         self._weightings: dict[str, Weighting] = {}  # of the metrics that read one objective
         for metric in scalars:
-            evaluations.declare(metric.name, best=metric.properties.best, data='training_set')
+            properties = metric.properties
+            if not isinstance(properties, ClassMeasureProperties):  # those are in `METRICS`
+                evaluations.declare(metric.name, best=properties.best, data=properties.data)
         if scalars:
             evaluations.decisions = run.decisions
 
@@ -53,8 +55,12 @@ class ListedMetrics(Monitor):
         if not metrics:
             return
         models = self._evaluations.scored_models(every_node=True)
+        on_test_set = {metric.name for metric in metrics if metric.properties.data == 'test_set'}
+        tested = self._evaluations.scored_models() if on_test_set else ()
+        for name in on_test_set & self._evaluations.scopes.keys():
+            self._evaluations.scopes[name] |= self._evaluations.latest.scopes['test_loss']
         for metric in metrics:
-            view = RunView(self._run, models)
+            view = RunView(self._run, models, tested if metric.name in on_test_set else ())
             value, weightings, has_models = self._board.observe(partial(_measure, metric, view))
             self._evaluations.record(metric.name, value)
             if weightings:

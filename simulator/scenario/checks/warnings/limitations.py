@@ -70,18 +70,6 @@ def warn_of_limitations(setup: RunSetup, info: RunInfo) -> None:
         warn(message)
 
 
-def warn_of_diluted_detection(scenario: Scenario) -> None:
-    """Warn if the detection metrics of a finished run cover rounds without an attack."""
-    for role, nodes in scenario.adversary or ():
-        if nodes and ((nodes.from_ is not None and nodes.from_.count) or nodes.until is not None):
-            warn(
-                f'`detection_recall` and `detection_precision` count the {role} of the adversary '
-                'as attackers also outside the period of their attack, which understates recall. '
-                'To measure detection, remove `from` and `until`.',
-                kind='assumption_violated',
-            )
-
-
 def _partial_size(info: RunInfo) -> Iterator[str]:
     large = info.scale.large
     if large is None:

@@ -11,7 +11,7 @@ import numpy as np
 
 from simulator.cluster.networking.transport import Envelope
 from simulator.diagnostics.notices import warn
-from simulator.learning import Evaluation, Samples
+from simulator.learning import Evaluation, Learning, Samples
 from simulator.learning.arrays import DIVERGENCE, Floats, Integers
 from simulator.results.measures import CLIENT_DATA
 from simulator.training.experiment import Experiment
@@ -108,7 +108,6 @@ class ClientResults(Monitor):
             'bytes_up': self._bytes_up,
             'bytes_down': self._bytes_down,
             **self._score_results(),
-            **self._label_counts(),
             **self._sample_counts(),
         }
 
@@ -175,15 +174,6 @@ class ClientResults(Monitor):
         counts = np.bincount(owners[is_tested], minlength=len(numbers))
         return np.asarray(totals / np.where(counts, counts, np.nan))
 
-    def _label_counts(self) -> dict[str, Any]:
-        classes = self._learning.data.task.outputs
-        if not self._has_labels or classes > MAX_LISTED_CLASSES:
-            return {}
-        numbers = spread_evenly(len(self._clients), MAX_LISTED_CLIENTS)
-        counts = np.zeros((len(numbers), classes), int)
-        np.add.at(counts, self._labels_of(numbers), 1)
-        return {'client_labels': {'clients': numbers, 'counts': counts.tolist()}}
-
     def _sample_counts(self) -> dict[str, Any]:
         if len(self._clients) > MAX_LISTED_SIZES or self._board.timing_only:
             return {}
@@ -195,3 +185,15 @@ class ClientResults(Monitor):
         shards = [self._learning.shards[number] for number in numbers]
         owners = np.repeat(np.arange(len(shards)), [len(shard) for shard in shards])
         return owners, self._learning.data.train.targets[np.concatenate(shards)]
+
+
+def label_counts(learning: Learning, workers: Sequence[int]) -> dict[str, Any]:
+    """Return the summary's `client_labels`, unless the samples have no class or too many."""
+    targets, classes = learning.data.train.targets, learning.data.task.outputs
+    if targets.ndim != 1 or targets.dtype.kind not in 'iu' or classes > MAX_LISTED_CLASSES:
+        return {}
+    numbers = spread_evenly(len(workers), MAX_LISTED_CLIENTS)
+    labels = (targets[learning.shards[number]] for number in numbers)
+    counts = [np.bincount(own[own >= 0], minlength=classes).tolist() for own in labels]
+    nodes = [workers[number] for number in numbers]
+    return {'client_labels': {'clients': numbers, 'nodes': nodes, 'counts': counts}}

@@ -14,7 +14,7 @@ from simulator.learning.torch_backend.modules.lightning.layer_calls import Layer
 from simulator.learning.torch_backend.modules.lightning.steps import validate
 from simulator.learning.torch_backend.modules.lightning.trainer import warn_about_hook
 from simulator.learning.torch_backend.modules.objective import Objective, logits_of
-from simulator.learning.torch_backend.modules.scoring.accuracy import Decision
+from simulator.learning.torch_backend.modules.scoring.accuracy import Decision, Pairs
 from simulator.learning.torch_backend.modules.scoring.batch_means import weighted_mean
 
 _NAME = r'(val(id|idation)?[\W_])?{}([\W_](val(id|idation)?|epoch))?'
@@ -39,10 +39,12 @@ class Validation:
         batches: Iterable[tuple[Any, int]],
         forward: tuple[InputFormat, Objective],
         decision: Decision | None,
+        pairs: Pairs | None = None,
     ):
         self._module = module
         self._inputs, self._objective = forward
         self._decision = decision
+        self._pairs = pairs
         self._scores: list[tuple[int, float, int]] = []  # hits, cross-entropy and targets
         self._bypasses_step = False
         self._calls = LayerCalls()
@@ -51,6 +53,8 @@ class Validation:
         if logged is None:  # it has failed, perhaps after some batches
             logged = {}
             self._scores.clear()
+            if pairs:
+                pairs.clear()
         self._logged = {name: value for name, (value, _) in logged.items()}
         self.loss = self._find(_LOSS)
         hits, entropies, counts = zip(*self._scores or [(0, 0.0, 0)], strict=True)
@@ -113,5 +117,6 @@ class Validation:
         labels = labels.long().masked_fill(labels == self._inputs.task.ignore_index, NONE)
         if labels.numel() == len(logits):
             labels = labels.flatten()
-        hits, count = decision.count_correct(logits, labels)
-        self._scores.append((hits, float(self._objective(outputs, labels)), count))
+        entropy = float(self._objective(outputs, labels))  # if it fails, nothing is counted
+        hits, count = decision.count_correct(logits, labels, self._pairs)
+        self._scores.append((hits, entropy, count))
