@@ -1,0 +1,82 @@
+"""Run a study, and read its first screen from the content of `answer.json`."""
+
+import copy
+import html
+import re
+from dataclasses import replace
+
+import numpy as np
+
+import bosphorus
+from analysis.report.render.files import answer_fields
+from analysis.report.render.page import brief
+
+UNITS = {
+    'ns': 1e-9, 'µs': 1e-6, 'ms': 1e-3, 's': 1, 'min': 60, 'B': 1, 'kB': 1e3, 'MB': 1e6, 'GB': 1e9,
+    '%': 0.01, 'k': 1e3, None: 1,
+}  # fmt: skip
+NUMBER = (
+    r'(\d[\d,]*(?:\.\d+)?(?:e[+-]?\d+)?)(?: ± \S+)?(?: ?(ns|[µm]s|min|s|[kMG]?B|%|k)(?![a-z]))?'
+)
+NAME = '<b>([^<]*)</b>'
+
+
+def simulate(scenario, folder, **options):
+    return bosphorus.run(copy.deepcopy(scenario), out=folder, progress=False, jobs=1, **options)
+
+
+class Screen:
+    """The `leader` of the answer is its `winner` unless the lead is open, or varies in a sweep."""
+
+    def __init__(self, settings, folder, scenario=None, **options):
+        self.settings = settings
+        self.folder = folder
+        self.scenario = scenario or settings.scenario()
+        self.results = simulate(self.scenario, folder, **options)
+        self.runs = {}
+        for run in self.results.runs:
+            self.runs.setdefault(run.variant, []).append(run)
+
+        # Writing the file would draw all figures. The law of formats compares it with these fields.
+        study = self.results._study()
+        self.fields = answer_fields(brief(study), study)
+        self.by = study.criterion.by
+        self.text = self.fields['text']
+        self.headline, self.cause, self.caveat = (
+            html.unescape(str(self.fields[key])) for key in ('headline', 'cause', 'caveat')
+        )
+        self.table = next(block for block in self.fields['blocks'] if isinstance(block, dict))
+        self.rows = read_rows(self.table)
+
+        claim = re.search(f'{NAME} {re.escape(study.sentence_criterion.wins)}', self.headline)
+        is_shared = claim and self.headline[: claim.start()].endswith('and ')
+        self.leader = claim[1] if claim and not is_shared else None
+        is_open = re.search('not significant|undecided', self.headline)
+        self.winner = None if settings.swept or is_open else self.leader
+
+    def twin(self, **changes):
+        return Screen(replace(self.settings, **changes), self.folder)
+
+    def mean(self, name, key):
+        return np.mean([run.summary.get(key) or 0 for run in self.runs[name]])
+
+    def cell(self, name, heading):
+        return self.rows.get(name, {}).get(heading, '')
+
+
+def read_rows(table):
+    """Return the cells by row and heading, with those that the line under the table gives."""
+    (_, *head), *rows = table['rows']
+    line = re.match(r'In all rows, (.*)\.', table['note'])
+    common = dict(re.findall('(?:^|; )([^:;]+): ([^;]+)', line[1])) if line else {}
+    return {name: dict(zip(head, cells, strict=True)) | common for name, *cells in rows}
+
+
+def shows(text, value, slack=0.002):
+    """Return whether *text* starts with *value*, up to its rounding and a relative *slack*."""
+    if not (match := re.match(NUMBER, text.lstrip('*−+ '))):
+        return False
+    digits = match[1].replace(',', '')
+    exponent = -len(digits.partition('.')[2]) if '.' in digits else max(0, len(digits) - 3)
+    expected = abs(value) / UNITS[match[2]]
+    return abs(float(digits) - expected) <= 0.51 * 10.0**exponent + slack * expected
