@@ -95,9 +95,7 @@ def pull_model(node: Node, servers: Iterable[int]) -> Steps:
     server_policy=checks.server_policy,
     valid=checks.validate_buckets,
     tolerates_withheld=checks.tolerates_withheld,
-    if_withheld=lambda **_: (
-        'Set a timeout, as in `sync: {bsp: {timeout: 1 s}}`, or wait for fewer gradients.'
-    ),
+    if_withheld=checks.if_withheld,
     check=checks.check,
     diagnose=warn_of_cacheable_fetches,
     predict=checks.predict,

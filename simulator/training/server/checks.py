@@ -89,6 +89,15 @@ def tolerates_withheld(info: RunInfo, *, sync: Choice, buffer: int | None, **_: 
     return info.workers - (buffer or rule.collects)
 
 
+def if_withheld(*, sync: Choice, buffer: int | None, **_: Any) -> str:
+    """Return the remedy for a run that stalls because workers send nothing."""
+    if sync.properties.synchronous:
+        return 'Set a timeout, as in `sync: {bsp: {timeout: 1 s}}`, or wait for fewer gradients.'
+    if buffer:
+        return 'Use `sync: asp` with a `buffer` that the other workers can fill.'
+    return 'Use `sync: asp`, or `backup` with a `wait_for` that the other workers can meet.'
+
+
 def check(
     info: RunInfo, *, sync: Choice, buffer: int | None, buffer_staleness: int | None, **options: Any
 ) -> Iterator[str]:

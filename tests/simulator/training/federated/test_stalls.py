@@ -93,7 +93,8 @@ def test_a_buffer_that_cannot_fill_fails_at_once(simulate):
     with pytest.raises(StalledError, match='at most 6 workers can fill `buffer: 7`'):
         buffered(7)
     assert buffered(6, rounds=2)['rounds'] == 2
-    assert buffered(7, stop={'time': '0.1 s'})['rounds'] == 0
+    with pytest.raises(StalledError, match='at most 6 workers'):
+        buffered(7, stop={'time': '0.1 s'})
 
 
 @pytest.mark.parametrize(('deadline', 'warns'), [('1.1 s', True), ('1.2 s', False)])
