@@ -11,7 +11,7 @@ pytestmark = pytest.mark.slow
 ROUNDS = 4
 
 
-def split(folder, algorithm='ring', latency='20 ms', link=(), **cluster):
+def split(folder, algorithm='ring', latency='20 ms', link=(), buckets=(), **cluster):
     """Six workers exchange 800 kB, and the last is *latency* away."""
     scenario = {
         'stop': {'rounds': ROUNDS},
@@ -30,7 +30,7 @@ def split(folder, algorithm='ring', latency='20 ms', link=(), **cluster):
             'batch_size': 8,
             'simulate_as': {'parameters': 200_000, 'flops': '1 Mflop'},
         },
-        'training': {'all_reduce': {'algorithm': algorithm}},
+        'training': {'all_reduce': {'algorithm': algorithm, **dict(buckets)}},
     }
     results = bosphorus.run(scenario, out=folder, progress=False, jobs=1)
     return RunSplit(load(results.folders).runs[0], ROUNDS)
@@ -54,6 +54,29 @@ def test_the_replay_agrees_with_reruns(tmp_path, algorithm, messaging):
 )
 def test_departures_and_notices_leave_no_time_unexplained(tmp_path, link, algorithm, messaging):
     assert split(tmp_path, algorithm, link=link, messaging=messaging).fractions['wait'] < 1e-6
+
+
+@pytest.mark.parametrize('buckets', [{'bucket_cap_mb': 0.13}, {'buckets': 5}])
+@pytest.mark.parametrize(('latency', 'step'), [('10 ms', '0.2 s'), ('2 ms', '0.6 s')])
+def test_the_causes_hold_while_gloo_runs_two_buckets(tmp_path, buckets, latency, step):
+    settings = {
+        'buckets': buckets,
+        'messaging': 'rendezvous',
+        'latency': latency,
+        'device': {'step_time': step},
+    }
+    run = split(tmp_path / 'run', **settings)
+    assert run.fractions['wait'] < 1e-6
+    changes = {
+        'latency': {'latency': '0 s'},
+        'bandwidth': {'link': {'bandwidth': '1000 Gb/s'}},
+        'compute': {'device': {'step_time': '1 us'}},
+    }
+    replayed = {cause: run.remaining(frozenset({cause})) * run.seconds for cause in changes}
+    rerun = {
+        cause: split(tmp_path / cause, **settings | changes[cause]).seconds for cause in changes
+    }
+    assert replayed == pytest.approx(rerun, rel=0.1)
 
 
 def test_a_notice_counts_as_latency(tmp_path):
