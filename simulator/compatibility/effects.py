@@ -80,6 +80,13 @@ def _loses_no_messages(scenario: Settings) -> bool:
     )
 
 
+def _backs_off_as_before(scenario: Settings) -> bool:
+    """Return whether `max_timeout` is unused, or has the default of 2 s that holds without TCP."""
+    is_default = lookup(scenario, 'cluster.retransmit.max_timeout') in (None, '2 s')
+    has_tcp = selected_name(scenario, 'cluster.transport') == 'tcp'
+    return _loses_no_messages(scenario) or (is_default and not has_tcp)
+
+
 def _measures_default_peers(scenario: Settings) -> bool:
     """Return whether `measured_peers` is set to its current or its former default.
 
@@ -121,7 +128,7 @@ NO_EFFECT: dict[str, Callable[[Settings], bool]] = {
     'cluster.device.stack': _uses_no_stack,
     'cluster.link.latency': _is_one_gpu_node,
     'cluster.routing': _has_unique_routes,
-    'cluster.retransmit.max_timeout': _loses_no_messages,
+    'cluster.retransmit.max_timeout': _backs_off_as_before,
     'cluster.sharing_spread': _shares_exactly_anyway,
     'cluster.topology.gpu_nodes.nic': _has_a_card_per_gpu,
     'cluster.transport': is_timeless,

@@ -5,6 +5,7 @@ import numpy as np
 import pytest
 
 from simulator.cluster.engine.fabric import Fabric
+from simulator.cluster.failures.outages import Outage, act
 from simulator.cluster.networking.network import Network
 from simulator.cluster.networking.transport import Transport
 from simulator.recording import Recorder
@@ -98,3 +99,55 @@ def test_a_permanent_outage_drops_a_message_after_all_attempts(tmp_path):
         cluster.clock.run(100.0)
     assert dropped == [pytest.approx(0.2 + 0.4 + 0.8 + 1.6 + 11 * 2.0)]
     assert cluster.fabric.totals['lost'] == 16
+
+
+def outage(fault, seconds):
+    target = {'links': '3-4'} if fault == 'link_down' else {'devices': 3}
+    return {fault: {**target, 'at': '0 s', 'until': f'{seconds} s'}}
+
+
+@pytest.mark.parametrize('fault', ['link_down', 'device_down'])
+@pytest.mark.parametrize(
+    ('seconds', 'cap', 'resumed'),
+    [(30, None, 0.2 * 255), (900, None, 0.2 * 1023 + 6 * 120), (30, '2 s', 31)],
+)
+def test_tcp_backs_off_as_linux_does_unless_a_cap_is_set(tmp_path, fault, seconds, cap, resumed):
+    scenario = ring_with(outage(fault, seconds), transport='tcp', retransmit={'max_timeout': cap})
+    assert run(scenario, tmp_path)['simulated_seconds'] == pytest.approx(resumed, abs=0.1)
+
+
+def test_a_route_without_tcp_keeps_the_short_cap(tmp_path):
+    topology = {'gpu_nodes': {'workers': 4}}
+    scenario = ring_with(outage('device_down', 30), topology=topology, transport='tcp')
+    assert run(scenario, tmp_path)['simulated_seconds'] == pytest.approx(31, abs=0.1)
+
+
+@pytest.mark.parametrize(('cap', 'expected'), [(None, [32, 152]), ('60 s', [52, 152])])
+def test_a_restarted_device_has_new_connections_that_then_back_off(tmp_path, cap, expected):
+    later = {'link_down': {'links': '3-4', 'at': '100 s', 'until': '131 s'}}
+    scenario = ring_with(later, transport='tcp', retransmit={'max_timeout': cap})
+    with Recorder(tmp_path, NOTHING) as recorder:
+        cluster = build_cluster(build_setup(scenario, Seeds(0)), recorder)
+        crash = Outage(cluster, 3, crashes=True)
+        act(cluster, [(0.5, 31.0)], crash.begin, crash.end)
+        clock = cluster.clock
+        arrivals = []
+        for start in (1, 101):
+            clock.run(start)
+            message = Transport(cluster).send(0, 3, 100.0)
+            message.callbacks += (lambda _: arrivals.append(clock.now),)
+        clock.run(200.0)
+    assert arrivals == pytest.approx(expected, abs=0.1)
+
+
+def test_another_job_keeps_the_short_cap_under_tcp(tmp_path):
+    with Recorder(tmp_path, NOTHING) as recorder:
+        scenario = ring_with(outage('link_down', 30), transport='tcp')
+        cluster = build_cluster(build_setup(scenario, Seeds(0)), recorder)
+        [route] = cluster.fabric.add_foreign_routes(np.array([0]), np.array([3]))
+        cluster.meter.add_foreign_layer()
+        arrivals = []
+        flow = cluster.clock.foreign_flow(route, 100.0)
+        flow.callbacks.append(lambda _: arrivals.append(cluster.clock.now))
+        cluster.clock.run(200.0)
+    assert arrivals == pytest.approx([31], abs=0.1)
