@@ -64,6 +64,7 @@ validate: $(READY)
 	$(BIN)/python -m tests.validation.gpu_clusters
 	$(BIN)/python -m tests.validation.training
 	$(BIN)/python -m tests.validation.delayed
+	$(BIN)/python -m tests.validation.programs
 	$(BIN)/python -m tests.validation.single_gpu
 	$(BIN)/python tests/validation/collectives.py
 	$(BIN)/python tests/validation/wide_area.py
