@@ -204,7 +204,9 @@ def test_larger_steps_get_a_caveat_unless_the_learning_rates_were_tuned_or_match
     study = simulate(case)
     assert winner(study) == 'async'
     assert 'Async has 4.0 times the step size of sync' in text_of(study)
-    [search] = re.findall('search: (.*})', brief(study).text())  # on one line of the terminal
+    assert 'tune the learning rates with --tune' in text_of(study)
+    other = simulate(case, 'search={over: {learning.batch_size: [31, 32]}, seeds: 1}', 'seed=1')
+    [search] = re.findall('search: (.*})', brief(other).text())  # on one line of the terminal
     assert 'learning.optimizer.sgd.lr' in YAML(typ='safe').load(search)['over']
     small = ['search.trials=2', 'search.rungs=1', 'search.seeds=1']
     tuned = simulate(case, f'search={search}', *small)

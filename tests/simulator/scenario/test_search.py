@@ -60,7 +60,7 @@ def test_settings_are_distinct_and_small_spaces_are_exhausted(runs):
     assert sorted(setting['learning.batch'] for setting in settings) == [
         8, 32, 64, 128
     ]  # fmt: skip
-    assert spec.search.shares() == [(4, 1 / 3), (1, 1.0)]
+    assert spec.search.shares() == [(4, 1 / 3), (2, 1.0)]
     over = 'learning.batch: {integers: {low: 1, high: 3}}, learning.optimizer.sgd.rate: [0.1, 1]'
     [spec] = runs(searching(over))
     assert len(trial_settings(spec.search)) == spec.search.count == 6

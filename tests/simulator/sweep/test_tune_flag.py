@@ -1,0 +1,148 @@
+"""`--tune` and `tune=True` on real runs, and what reports say with and without them."""
+
+import json
+import re
+from typing import Annotated
+
+import numpy as np
+import pandas as pd
+import pytest
+from annotated_types import Le
+from click.testing import CliRunner
+
+import bosphorus
+from simulator.cli import main
+from simulator.learning.optimizers.descent import sgd as builtin_sgd
+from tests.simulator.sweep.test_rate_walk import BASE, LR, merged, sgd
+
+pytestmark = pytest.mark.slow
+
+STUDY = merged(BASE, {'name': 'study', 'stop': {'rounds': 12}})
+SYNC = {name: {'training': {'parameter_server': {'sync': name.lower()}}} for name in ('BSP', 'ASP')}
+HINT = 'run with --tune'
+
+
+@pytest.fixture
+def run(tmp_path):
+    def run_study(changes, **options):
+        return bosphorus.run(merged(STUDY, changes), out=tmp_path, **options)
+
+    return run_study
+
+
+def text_of(results):
+    return ' '.join(repr(results).split())
+
+
+def trials_in(folder):
+    trials = pd.read_csv(folder / 'study' / 'search.csv')
+    return trials.rename(columns=lambda name: 'lr' if name.startswith('set.') else name)
+
+
+def chosen_in(folder):
+    return trials_in(folder).query('kept').set_index('variant')['lr'].to_dict()
+
+
+@pytest.mark.parametrize('start', [1 / 32, 16])
+def test_least_squares_gets_the_inverse_of_its_curvature(start, run, tmp_path, rng):
+    """White inputs give half the squared error the identity as its Hessian."""
+    inputs = rng.normal(size=(4000, 3))
+    learning = {'data': (inputs, inputs @ np.array([1.5, -2, 3])), 'batch_size': 512}
+    run(merged(sgd(start), {'learning': learning, 'stop': {'rounds': 2}}), tune=True)
+    assert chosen_in(tmp_path) == {'base': 1}
+
+
+@pytest.mark.parametrize('start', [0.025, 12.8])
+def test_a_network_with_a_schedule_is_tuned_from_far_away(start, run):
+    changes = {'learning': {'model': 'mlp', 'lr_schedule': {'cosine': {'rounds': 12}}}}
+    grid = run({**changes, 'vary': {LR: [0.025 * 2**k for k in range(10)]}}).totals()
+    [accuracy] = run(merged(changes, sgd(start)), tune=True).totals()['test_accuracy']
+    assert accuracy == grid['test_accuracy'].max()
+
+
+def test_the_command_shows_the_rates_and_their_trials(tmp_path):
+    file = tmp_path / 'study.yaml'
+    file.write_text(json.dumps({**STUDY, 'variants': SYNC, 'evaluate': {'target': 0.7}}))
+    command = ['run', str(file), '--out', str(tmp_path), '--jobs', '1']
+    assert CliRunner().invoke(main, [*command, '--no-report']).exit_code == 0
+    output = CliRunner().invoke(main, [*command, '--tune']).output
+    rates = chosen_in(tmp_path)
+    assert rates['ASP'] < rates['BSP']  # it takes four steps per round
+    for variant, rate in rates.items():
+        assert f'{variant}: {{learning: {{optimizer: {{sgd: {{lr: {rate}}}}}}}}}' in output
+        assert any({variant, str(rate)} <= {*line.split()} for line in output.splitlines())
+    page = (tmp_path / 'study' / 'report.html').read_text(encoding='utf-8')
+    assert all(f'{variant}: chose {rate}' in page for variant, rate in rates.items())
+    assert '<code>--tune' not in page
+    assert 'random search' not in page
+
+
+def test_a_mean_that_every_rate_fails_keeps_its_rate(run, tmp_path):
+    changes = {'adversary': {'workers': {'count': 1, 'attack': {'sign_flip': {'factor': 10}}}}}
+    with pytest.warns(bosphorus.BosphorusWarning, match='found no best learning rate'):
+        results = run(changes, tune=True, progress=False)
+    assert chosen_in(tmp_path) == {'base': 0.1}
+    assert 'kept the given one' in text_of(results)
+    assert 'kept the given one' not in text_of(run(changes))  # although it reuses that run
+
+
+def test_a_plugin_optimizer_is_tuned_within_its_range(run, tmp_path):
+    def bounded(*, lr: Annotated[float, Le(0.5)] = 0.1):
+        return builtin_sgd(lr=lr)
+
+    run({'learning': {'optimizer': bounded}}, tune=True)
+    assert chosen_in(tmp_path) == {'base': 0.4}
+
+
+@pytest.mark.torch
+def test_a_pytorch_optimizer_is_tuned_for_a_metric_of_the_module(run, tmp_path):
+    import torch
+
+    torch.manual_seed(0)
+    model = bosphorus.Trainable(
+        torch.nn.Sequential(torch.nn.Flatten(), torch.nn.Linear(64, 10)),
+        metrics={'hits': lambda outputs, labels: (outputs.argmax(1) == labels).float().mean()},
+    )
+    overrides = {'learning.model': model, 'learning.optimizer': {torch.optim.Adam: {'lr': 0.02}}}
+    run({'compare': {'by': 'hits'}, 'stop': {'rounds': 5}}, overrides=overrides, tune=True)
+    trials = trials_in(tmp_path)
+    assert trials.query('kept')['hits'].item() == trials['hits'].max() > trials['hits'].min()
+
+
+@pytest.mark.parametrize(
+    ('changes', 'is_offered'),
+    [
+        ({}, True),
+        ({'compare': {'by': 'test_loss'}}, True),
+        ({'compare': {'by': 'time_per_round'}}, False),
+        ({'variants': {'server': {}, 'ring': {'training': 'all_reduce'}}}, False),
+        ({'variants': {'slow': {}, 'fast': sgd(0.4)}}, False),
+        ({'variants': None}, False),
+        ({'vary': {LR: [0.1, 0.2]}}, False),
+        ({'search': {'over': {'learning.batch_size': [8, 32]}, 'seeds': 1}}, False),
+    ],
+)
+def test_the_flag_is_offered_where_it_can_change_the_comparison(changes, is_offered, run):
+    text = text_of(run({'variants': SYNC, 'evaluate': {'target': 0.2}, **changes}))
+    assert (HINT in text) == ('--tune' in text) == is_offered
+    assert not (is_offered and 'traffic or latency' in text)
+
+
+def test_the_caveat_on_step_sizes_precedes_that_on_the_average_model(run):
+    changes = {
+        'stop': {'rounds': 70, 'accuracy': 0.85},
+        'cluster': {
+            'topology': {'star': {'workers': 8}},
+            'link': {'latency': '10 us'},
+            'device': {'speed': '1 Gflop/s'},
+        },
+        'learning': {'model': {'mlp': {'hidden': [64]}}, 'optimizer': {'sgd': {'lr': 0.2}}},
+        'variants': {
+            'SSP': {'training': {'parameter_server': {'sync': {'ssp': {'staleness': 3}}}}},
+            'ASP': SYNC['ASP'],
+            'gossip': {'training': {'gossip': {'protocol': 'pairwise'}}},
+        },
+        'vary': {'cluster.stragglers.lognormal.sigma': [0, 1.5], 'seed': [1]},
+    }
+    caveat = r'Caveat: ASP has \S+ times the step size of \w+; tune the learning rates with --tune'
+    assert re.search(caveat, text_of(run(changes)))
