@@ -134,7 +134,8 @@ def interface_problems(name, old, current):
         yield from ((label, problem) for problem in call_problems(old['signature'], current))
     for member, signature in old.get('members', {}).items():
         is_field = any(member in inspect.get_annotations(base) for base in current.__mro__)
-        if not hasattr(current, member) and not is_field:
+        # A descriptor such as `Message.size` has a value only on instances.
+        if not (hasattr(current, member) or member in dir(current) or is_field):
             yield f'{name}.{member}', 'is gone'
         elif signature is not None and callable(method := getattr(current, member, None)):
             if inspect.ismethod(method) and signature[:1] == ['cls']:
