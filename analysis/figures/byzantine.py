@@ -9,7 +9,7 @@ from matplotlib.axes import Axes
 from numpy.typing import NDArray
 
 from analysis.arrangement.groups import Group
-from analysis.figures.cells import cells
+from analysis.figures.cells import bare_axes, cells
 from analysis.figures.marks import mark
 from analysis.figures.style import INK, MUTED, USE_COLOURS, look
 from analysis.metrics.quorums import Membership, Spread
@@ -118,7 +118,5 @@ def _label_axes(
     ax.set_xlim(-0.6, len(columns) - 0.4)
     ax.set_ylim(len(rows) - 0.4, -0.6)
     ax.tick_params(length=0, labelsize=7.5, labelcolor=MUTED)
-    ax.grid(visible=False)
-    for spine in ax.spines.values():
-        spine.set_visible(False)
+    bare_axes(ax)
     return ax

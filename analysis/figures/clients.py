@@ -6,14 +6,11 @@ from collections.abc import Sequence
 
 import numpy as np
 from matplotlib.axes import Axes
-from matplotlib.colors import LinearSegmentedColormap
 from numpy.typing import NDArray
 
 from analysis.arrangement.groups import Group
 from analysis.figures.marks import mark, trace
 from analysis.figures.style import (
-    PAPER,
-    USE_COLOURS,
     line_style,
     literal,
     look,
@@ -24,14 +21,12 @@ from analysis.metrics.clients import (
     client_accuracies,
     deltas,
     epsilon_of,
-    label_counts,
     updates_per_client,
 )
 from analysis.values.scored_data import with_actual_data
 from analysis.wording.text import at_delta
 
 MAX_POINTS = 100  # per line
-MAX_CLASS_TICKS = 12
 
 
 def accuracy_by_client(ax: Axes, groups: Sequence[Group]) -> Axes:
@@ -50,25 +45,6 @@ def updates_by_client(ax: Axes, groups: Sequence[Group]) -> Axes:
     ax.set_ylim(bottom=0)
     measure(ax, 'x', 'share', 'fraction of clients, least used first')
     measure(ax, 'y', 'number', 'updates used', integer=True)
-    return ax
-
-
-def labels_by_client(ax: Axes, group: Group) -> Axes:
-    """Plot a heat map of training sample counts by class (row) and client (column)."""
-    counts = label_counts(group.first)
-    colors = LinearSegmentedColormap.from_list('samples', [PAPER, *USE_COLOURS[1:]])
-    for label, row in enumerate(counts.to_numpy().T):
-        held = np.flatnonzero(row)
-        ax.bar(
-            held, 0.9, 0.9, label - 0.45, color=colors(0.15 + 0.85 * row[held] / counts.max().max())
-        )
-    clients, classes = counts.shape
-    columns = np.unique(np.linspace(0, clients - 1, 6).round().astype(int))
-    ax.set_xticks(columns, [f'{client:,}' for client in counts.index[columns]])
-    ax.set_yticks(range(0, classes, -(-classes // MAX_CLASS_TICKS)))
-    ax.set(xlim=(-0.5, clients - 0.5), ylim=(classes - 0.5, -0.5), ylabel='class')
-    ax.set_xlabel(f'client (darkest: {counts.max().max():,} samples)')
-    ax.grid(visible=False)
     return ax
 
 

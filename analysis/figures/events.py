@@ -1,24 +1,29 @@
-"""Mark crashes and the start of an attack on learning curves."""
+"""Mark faults and the period of an attack on learning curves."""
 
 from __future__ import annotations
 
 from collections.abc import Sequence
 from statistics import fmean
-from typing import Final
+from typing import Any, Final
 
 import numpy as np
 from matplotlib.axes import Axes
 
 from analysis.arrangement.groups import Group
 from analysis.figures.marks import mark
-from analysis.figures.style import MUTED, look
+from analysis.figures.style import MUTED, VARIANT_COLOURS, look
 from analysis.metrics.curves import curve, curve_points
 from analysis.metrics.events import Event, scheduled_events, unscheduled_outages
+from analysis.metrics.robustness import attacking_roles
 from analysis.reading.load import Run
 
 MAX_EVENTS: Final = 6
 """Number of events per variant above which their marks would hide the curves."""
 
+ATTACK_COLOR: Final = VARIANT_COLOURS[1]
+ATTACK_OPACITY: Final = 0.1
+
+_STRIPE: Final = 0.025  # fraction of the height for one variant's period of attack
 _SAME_PLACE: Final = 0.02  # fraction of the axis within which variants share one line
 _LABEL_WIDTH: Final = 0.04  # fraction of the axis that a vertical label covers
 
@@ -28,6 +33,7 @@ def mark_events(ax: Axes, groups: Sequence[Group], x: str) -> None:
 
     The line is gray if it applies to all *groups*. Otherwise each group has one in its color.
     """
+    _shade_attacks(ax, groups, x)
     by_event: dict[Event, dict[Group, float]] = {}
     for group in groups:
         for event in _events(group):
@@ -46,10 +52,58 @@ def mark_events(ax: Axes, groups: Sequence[Group], x: str) -> None:
                 _line(ax, place, event, group.index)
         if all(abs(min(fractions) - other) > _LABEL_WIDTH for other in labeled):
             labeled.append(min(fractions))
-            ax.annotate(
-                event.noun, (first, 0), (3, 4), xycoords=ax.get_xaxis_transform(),
-                textcoords='offset points', rotation=90, va='bottom', fontsize=9, color=MUTED,
-            )  # fmt: skip
+            _label(ax, event.noun, first)
+
+
+def attack_spans(run: Run, x: str) -> list[tuple[float, float]]:
+    """Return the start and the end of each attack on the axis *x*.
+
+    An attack without `from` and `until` is left out, because it would only tint the figure.
+    """
+    spans = []
+    for role in attacking_roles(run):
+        bounds = [
+            next((Event('attack', at, unit) for unit, at in (role.get(key) or {}).items()), None)
+            for key in ('from', 'until')
+        ]
+        if not any(bound and bound.start for bound in bounds) or x not in curve(run):
+            continue
+        start = _position(run, bounds[0], x) if bounds[0] else 0.0
+        end = _position(run, bounds[1], x) if bounds[1] else None
+        if start is not None:
+            spans.append((start, float(curve(run)[x].max()) if end is None else end))
+    return [*dict.fromkeys(spans)]
+
+
+def _shade_attacks(ax: Axes, groups: Sequence[Group], x: str) -> None:
+    """Shade the period of attack. If it differs between *groups*, each gets a stripe at the top."""
+    periods = []
+    for group in groups:
+        by_seed = filter(None, (attack_spans(run, x) for run in group.runs))
+        means = (np.mean(spans, axis=0) for spans in zip(*by_seed, strict=False))
+        periods += [(group, np.clip(ends, *ax.get_xlim())) for ends in means]
+    if not periods:
+        return
+    ax.set_xlim(ax.get_xlim())  # keeps the shading from widening the axis
+    fractions = np.array([[_fraction(ax, end) for end in ends] for _, ends in periods])
+    style: Any = {'linewidth': 0, 'zorder': 0.5}
+    if np.ptp(fractions, axis=0).max() <= _SAME_PLACE:
+        shade = ax.axvspan(*periods[0][1], color=ATTACK_COLOR, alpha=ATTACK_OPACITY, **style)
+        mark(shade, tip='Period of the attack')
+    else:
+        for row, (group, (start, end)) in enumerate(periods):
+            top, color = 1 - row * _STRIPE, look(group.index).colour
+            stripe = ax.axvspan(start, end, top - _STRIPE, top, color=color, alpha=0.3, **style)
+            mark(stripe, variant=group.index, tip=f'{group.label}: period of the attack')
+    if fractions.min() < _SAME_PLACE / 2:  # a later start has a line with this label
+        _label(ax, 'attack', min(start for _, (start, _) in periods))
+
+
+def _label(ax: Axes, text: str, place: float) -> None:
+    ax.annotate(
+        text, (place, 0), (3, 4), xycoords=ax.get_xaxis_transform(), textcoords='offset points',
+        rotation=90, va='bottom', fontsize=9, color=MUTED,
+    )  # fmt: skip
 
 
 def _events(group: Group) -> list[Event]:

@@ -33,6 +33,7 @@ from analysis.report.render.files import (
     standalone_svg,
 )
 from analysis.report.render.page import main_figure
+from analysis.report.sections.workers import absence_reason
 from analysis.report.study import Study
 from analysis.wording.text import wrap_label
 from simulator.diagnostics.errors import BosphorusError, must_be_known
@@ -55,9 +56,13 @@ NAMED_FIGURES: Final = {
     'timeline': ('gantt', 'several hosts that compute and `record.spans`'),
     'longest_round': ('longest-round', f'several hosts, `record.spans`, {_ROUNDS}'),
     'overlay': ('overlay', 'gossip among 2 to 64 peers'),
+    'updates_used': ('updates-used', 'the table `updates`'),
+    'class_samples': ('labels', 'training samples of at most 100 classes, and version 0.10.0'),
+    'class_accuracy': ('class-accuracy', 'the table `confusion`'),
 }
 """The key of each figure that `Results.plot` draws by name, and what it requires."""
 
+_TABLES: Final = {'updates_used': 'updates', 'class_accuracy': 'confusion'}
 _OF_EXAMPLES: Final = ('map', 'gantt', 'longest-round')
 _COLUMNS: Final = 3
 _ZOOM: Final = 1.15  # as on the page
@@ -81,7 +86,9 @@ def draw_named_figure(study: Study, name: str, ax: Axes | None) -> Axes:
     must_be_known('figure', name, NAMED_FIGURES)
     key, requirements = NAMED_FIGURES[name]
     if (figure := requested_figure(study, key)) is None:
-        if not any(run.rows('nodes') for run in study.runs):
+        if name in _TABLES:
+            requirements += '. ' + absence_reason(study.runs[0], _TABLES[name]).removesuffix('.')
+        elif not any(run.rows('nodes') for run in study.runs):
             requirements = f'finished runs with `record.nodes`, {requirements}'
         raise BosphorusError(
             f'plot: These runs have no figure {name!r}, which requires {requirements}.'

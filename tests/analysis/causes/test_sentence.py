@@ -358,7 +358,11 @@ def test_a_time_limit_is_explained_by_the_time_per_round(simulate, by):
         evaluate={'target': 0.7},
         variants={'equal': {}, 'uneven': {'cluster': slow_worker(10)}},
     )
-    assert sentence(study).endswith('with equal, largely because of slow worker 0.')
+    text = sentence(study)
+    if by == 'final_accuracy':  # without a control, the pace is only a note
+        assert not text
+        text = content(study).notes[0].striptags()
+    assert text.endswith('with equal, largely because of slow worker 0.')
     assert '2' in cell(study, 'uneven', 'rounds').split()
 
 

@@ -4,7 +4,7 @@ import numpy as np
 import pytest
 
 from analysis.arrangement.groups import Group
-from analysis.figures.clients import accuracy_by_epsilon, labels_by_client, updates_by_client
+from analysis.figures.clients import accuracy_by_epsilon, updates_by_client
 from analysis.figures.style import panel
 from analysis.metrics.clients import client_accuracies, label_counts, updates_per_client
 from analysis.reading.load import load
@@ -56,7 +56,6 @@ def test_per_client_values_agree_with_the_summary(groups):
 def test_client_figures_show_the_per_client_values(groups):
     [line] = updates_by_client(panel()[1], groups[:1]).lines
     assert line.get_ydata()[[0, -1]].tolist() == [0, updates_per_client(groups[0].first).max()]
-    assert len(labels_by_client(panel()[1], groups[0]).patches) == 12
     summary = groups[1].first.summary
     dot = accuracy_by_epsilon(panel()[1], groups[1:]).lines[0]
     assert dot.get_xydata().tolist() == [[summary['epsilon'], summary['test_accuracy']]]
@@ -65,6 +64,6 @@ def test_client_figures_show_the_per_client_values(groups):
 @pytest.mark.slow
 def test_report_has_a_clients_section(results, tmp_path):
     page = results.report(tmp_path / 'report.html').read_text()
-    titles = ['Accuracy per client', 'Labels per client', 'Accuracy versus epsilon']
+    titles = ['Accuracy per client', 'Samples per worker and class', 'Accuracy versus epsilon']
     for text in [*titles, 'Participation', 'worst tenth', 'wasted work', 'uploaded', 'downloaded']:
         assert text in page
