@@ -16,7 +16,7 @@ from simulator.units import Seconds, parse_quantity
 TOTALS: Final = frozenset(TOTAL_COSTS)
 """Metrics that grow with the length of a run."""
 
-FINAL_VALUES: Final = ('_accuracy', '_loss', '_perplexity')
+FINAL_VALUES: Final = ('_accuracy', '_loss', '_perplexity', 'macro_f1')
 """The endings of the names of metrics that score the trained model."""
 
 LIMITS: Final = ('rounds', 'steps', 'epochs', 'time')

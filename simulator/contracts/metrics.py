@@ -11,7 +11,7 @@ import numpy as np
 from simulator.contracts.check import Contract, due
 from simulator.contracts.runs import figures, scenario_with
 from simulator.registry import CATALOGUES
-from simulator.registry.metrics import ProbeProperties
+from simulator.registry.metrics import MetricProperties, ProbeProperties
 from simulator.signatures import Choice, Plugin
 from simulator.signatures.plugins import install_plugins
 from simulator.training.metrics.view import RunView
@@ -25,6 +25,7 @@ def _call_twice(choice: Choice) -> Repeats:
     if isinstance(choice.properties, ProbeProperties):
         return repeats
 
+    @MetricProperties(data=choice.properties.data)
     def repeated(view: RunView) -> float:
         """Call the metric under test twice."""
         repeats.append((float(choice(view)), float(choice(view))))

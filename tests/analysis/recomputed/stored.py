@@ -6,6 +6,7 @@ import numpy as np
 import pandas as pd
 import pytest
 from scipy.special import log_softmax, softmax
+from sklearn.metrics import precision_recall_fscore_support
 
 import bosphorus
 from analysis.values.run_values import value_of
@@ -46,6 +47,17 @@ def loss(parameters, samples):
 def accuracy(parameters, samples):
     inputs, labels = samples
     return (logits(parameters, inputs).argmax(axis=1) == labels).mean()
+
+
+def class_scores(labels, predicted, weights=None):
+    _, recalls, f1_scores, _ = precision_recall_fscore_support(
+        labels, predicted, labels=np.unique(labels), sample_weight=weights, zero_division=0
+    )
+    return {
+        'balanced_accuracy': recalls.mean(),
+        'macro_f1': f1_scores.mean(),
+        'worst_class_accuracy': recalls.min(),
+    }
 
 
 def gradient(parameters, samples):

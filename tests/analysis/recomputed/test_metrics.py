@@ -22,6 +22,7 @@ from tests.analysis.recomputed.stored import (
     Stored,
     accuracy,
     angle,
+    class_scores,
     gradient,
     logits,
     loss,
@@ -275,6 +276,13 @@ def test_byzantine_rank_metrics_match_their_recomputation(simulate):
     pieces = zip(*(np.array_split(v, WORKERS) for v in (attacked - truth, truth)), strict=True)
     errors = np.array([np.linalg.norm(error) / np.linalg.norm(piece) for error, piece in pieces])
     stored.check(lie_spread=np.mean(errors > 1e-4), lie_error=errors.mean())
+
+
+@recomputes('balanced_accuracy macro_f1 worst_class_accuracy')
+def test_class_measures_match_scikit_learn(simulate):
+    stored = simulate('parameter_server', MINI_BATCHES)
+    inputs, labels = stored.learning.data.test
+    stored.check(**class_scores(labels, logits(stored.model, inputs).argmax(axis=1)))
 
 
 @recomputes('server_distance byzantine_in_quorums')

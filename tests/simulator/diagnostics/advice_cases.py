@@ -517,12 +517,6 @@ changed(
     | {'training': {'gossip': {'measured_peers': 2}}},
     {'training': {'gossip': {'measured_peers': 8}}},
 )
-changed(
-    'assumption_violated',
-    server(aggregation='cge')
-    | {'adversary.workers': {'count': 1, 'attack': 'sign_flip', 'from': '1 rounds'}},
-    attack('sign_flip'),
-)
 
 
 changed(

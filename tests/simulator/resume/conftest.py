@@ -176,7 +176,7 @@ def assert_same_results(folder, expected):
     """Assert that two run folders have the same tables, model and summary, wall time aside."""
     assert folder.name == expected.name
     assert _summary(folder) == _summary(expected)
-    for key in ('byzantine_inputs', 'step_size'):
+    for key in ('byzantine_inputs', 'step_size', 'reports_selection', 'absent_tables'):
         assert read_manifest(folder).get(key) == read_manifest(expected).get(key)
     assert (folder / 'model.npz').read_bytes() == (expected / 'model.npz').read_bytes()
     for table in TABLES:

@@ -49,7 +49,7 @@ def test_metrics_survive_a_kill(training, tmp_path):
     scenario = digits(
         {training: {'aggregation': {'multi_krum': {'f': 1}}}},
         workers=6,
-        evaluate={'every': '1 round', 'also': ['squared_gradient_norm', 'everything']},
+        evaluate={'every': '1 round', 'also': ['squared_gradient_norm', 'macro_f1', 'everything']},
         adversary={'workers': {'count': 1, 'attack': 'sign_flip'}},
     )
     with use_plugins([file]) as plugins:

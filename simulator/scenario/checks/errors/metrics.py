@@ -7,8 +7,9 @@ from typing import Any
 
 from simulator.diagnostics.errors import DataError
 from simulator.learning import Dataset, Model
+from simulator.learning.confusion import missing_requirement
 from simulator.learning.torch_backend.modules.detection import metric_directions
-from simulator.registry.metrics import ProbeProperties, rankable_metrics
+from simulator.registry.metrics import ClassMeasureProperties, ProbeProperties, rankable_metrics
 from simulator.results.measures import AVERAGE_MODEL_SCORES
 from simulator.results.metric_names import RESERVED_METRICS
 from simulator.results.traces import SUMMARY
@@ -36,6 +37,8 @@ def check_metrics(scenario: Scenario, model: Model, data: Dataset) -> Iterator[V
                     properties.check_model(model, data)
             except DataError as error:
                 yield Violation(place, str(error))
+        elif isinstance(properties, ClassMeasureProperties) and (lack := missing_requirement(data)):
+            yield Violation(place, f'`{name}` requires {lack}. Remove it from `evaluate.also`.')
         elif name in _RESERVED or name in of_trainable:
             owner = "a metric of the model's `Trainable`" if name in of_trainable else 'built in'
             yield Violation(place, f'The name `{name}` is {owner}. Rename your metric.')
@@ -46,15 +49,19 @@ def check_metrics(scenario: Scenario, model: Model, data: Dataset) -> Iterator[V
             )
             yield Violation(place, message)
     names = [*of_trainable, *evaluate.metrics]
-    yield from _check_target(('evaluate', 'target'), evaluate.target, names)
-    yield from _check_target(('stop', 'metric'), scenario.stop.metric, names)
+    fractions = ['average_model_accuracy']
+    fractions += [
+        item.name for item in evaluate.also if isinstance(item.properties, ClassMeasureProperties)
+    ]
+    yield from _check_target(('evaluate', 'target'), evaluate.target, names, fractions)
+    yield from _check_target(('stop', 'metric'), scenario.stop.metric, names, fractions)
 
 
 def _check_target(
-    place: tuple[str, ...], setting: Any, names: Collection[str]
+    place: tuple[str, ...], setting: Any, names: Collection[str], fractions: Collection[str]
 ) -> Iterator[Violation]:
     for name in setting if isinstance(setting, dict) else ():
-        if name == 'average_model_accuracy' and not 0 < setting[name] <= 1:
+        if name in fractions and not 0 < setting[name] <= 1:
             message = f'Expected an accuracy above 0 and at most 1, found {setting[name]:g}.'
             yield Violation(place, f'{message} Write 90 % as 0.9.')
         if name in names or name in AVERAGE_MODEL_SCORES:

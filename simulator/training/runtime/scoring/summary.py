@@ -13,6 +13,7 @@ class Summary:
     def __init__(self) -> None:
         self.values: dict[str, Any] = {}
         self.sums: dict[str, tuple[float, int]] = {}  # total and count of each mean
+        self.expected: set[str] = set()  # means that are None if they never get a value
         self.computed_samples = 0  # by workers, whether or not the results were used
         self.counters = Counters()
 
@@ -29,4 +30,4 @@ class Summary:
     def result(self) -> dict[str, Any]:
         """Return all accumulated metrics as a dictionary."""
         means = {name: total / count for name, (total, count) in self.sums.items()}
-        return means | self.values
+        return dict.fromkeys(sorted(self.expected - means.keys())) | means | self.values

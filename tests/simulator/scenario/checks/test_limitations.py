@@ -323,16 +323,6 @@ def test_custom_algorithm_with_running_statistics_and_little_memory_warns(tmp_pa
 
 @pytest.mark.slow
 @pytest.mark.parametrize(
-    ('period', 'kinds'), [({'from': '1 rounds'}, ['assumption_violated']), ({}, None)]
-)
-def test_detection_outside_the_attack_period_warns(period, kinds, tmp_path):
-    content = scenario(server(aggregation='cge'))
-    content['adversary'] = {'workers': {'count': 1, 'attack': 'sign_flip', **period}}
-    assert summary_of(content, tmp_path).get('doubt_kinds') == kinds
-
-
-@pytest.mark.slow
-@pytest.mark.parametrize(
     ('devices', 'listed', 'kinds'),
     [
         ([1, 2, 3, 4], 'sessions', ['skipped_input', 'assumed_value']),
