@@ -404,9 +404,12 @@ class FileName:
     ----------
     of_run : bool
         Whether a run writes the file. If so, `runs/...` is resolved against the results folder.
+    takes_pattern : bool
+        Whether a pattern stands for the list of the files that match it.
     """
 
     of_run: bool = False
+    takes_pattern: bool = False
 
 
 InputFile: TypeAlias = Annotated[str, FileName()]

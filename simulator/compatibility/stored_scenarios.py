@@ -2,14 +2,17 @@
 
 from __future__ import annotations
 
-from collections.abc import Mapping
+from collections.abc import Collection, Mapping
 from typing import Any
 
 from simulator.compatibility.added_options import fill_old_behavior
+from simulator.compatibility.effects import lookup, selected_name
 from simulator.compatibility.format1_runs import from_format1
 from simulator.results.traces import FORMAT
 
 __all__ = ['current_scenario']
+
+_REGRESSION_READERS = ('csv', 'npz', 'libsvm', 'huggingface')
 
 
 def current_scenario(
@@ -29,4 +32,25 @@ def current_scenario(
     if manifest['format'] == 1:
         scenario = from_format1(scenario, manifest, to_run=to_run)
     plugins = {name for names in (manifest.get('plugins') or {}).values() for name in names}
+    if manifest['format'] <= 6 and _has_split_regression_data(scenario, manifest, plugins):
+        learning = scenario['learning'] | {'regression_split': 'every_fifth'}
+        scenario = scenario | {'learning': learning}
     return fill_old_behavior(scenario, manifest['format'], plugins)
+
+
+def _has_split_regression_data(
+    scenario: Mapping[str, Any], manifest: Mapping[str, Any], plugins: Collection[str]
+) -> bool:
+    """Return whether a run may have taken its test set from a user's regression data.
+
+    Only the manifest has the task, so the tables of old behavior cannot decide this.
+    """
+    if manifest.get('commonest') is not None:
+        return False
+    name = selected_name(scenario, 'learning.data')
+    if name in plugins:
+        return True
+    options = lookup(scenario, f'learning.data.{name}') or {}
+    has_test_set = any(map(options.get, ('test_path', 'test_name', 'test_inputs')))
+    is_split = options.get('test_split') in (None, True) and not has_test_set
+    return name.removeprefix('builtin:') in _REGRESSION_READERS and is_split

@@ -8,6 +8,7 @@ did not read a dataset again after an edit.
 from __future__ import annotations
 
 import os
+from collections import Counter, defaultdict
 from collections.abc import Mapping, Sequence
 from contextlib import suppress
 from hashlib import sha256
@@ -23,7 +24,7 @@ STALE_DATA = (
 )
 
 _HASHED_OPTIONS = {
-    'csv': ('path',),
+    'csv': ('path', 'test_path'),
     'npz': ('path',),
     'text': ('path',),
     'idx': ('images', 'labels', 'test_images', 'test_labels'),
@@ -59,8 +60,10 @@ def stale_data_error(folder: Path, manifest: Mapping[str, Any]) -> str:
         file for option in _HASHED_OPTIONS.get(kind, ()) for file in _as_list(options.get(option))
     ]
     # `chosen` has base names only. Files that share one are listed in the scenario's order.
-    paths = {file: [path for path in files if base_name(path) == file] for file in names}
-    if not names or any(len(paths[file]) != names.count(file) for file in names):
+    paths = defaultdict[str, list[str]](list)
+    for path in files:
+        paths[base_name(path)].append(path)
+    if not names or any(len(paths[file]) != count for file, count in Counter(names).items()):
         return ''
     ordered = [paths[file].pop(0) for file in names]
     expected = _concatenated(ordered, [files[path] for path in ordered], folder)

@@ -15,6 +15,7 @@ from pathlib import Path
 from typing import Any
 
 from simulator.diagnostics.errors import DataError
+from simulator.files.patterns import matching_files
 from simulator.results.folder_names import with_variant_folder
 from simulator.scenario.build.model_files import find_model_file
 from simulator.scenario.document import Node
@@ -28,6 +29,9 @@ RUNS = Path('runs')
 
 def resolve_paths(node: Node, runs: Path = RUNS, shape: Shape = SHAPE) -> Node:
     """Return a scenario tree with all file paths made absolute.
+
+    A pattern becomes the list of its files, so that a run's ID, its stored scenario and remote
+    workers all have the same files, whatever is added to the folder later.
 
     Parameters
     ----------
@@ -43,7 +47,13 @@ def resolve_paths(node: Node, runs: Path = RUNS, shape: Shape = SHAPE) -> Node:
         }
         return replace(node, value=children)
     if isinstance(node.value, list):
-        items = [resolve_paths(item, runs, shape.at(k)) for k, item in enumerate(node.value)]
+        items: list[Node] = []
+        for position, item in enumerate(node.value):
+            resolved = resolve_paths(item, runs, shape.at(position))
+            if isinstance(item.value, str) and isinstance(resolved.value, list):
+                items += resolved.value
+            else:
+                items.append(resolved)
         return replace(node, value=items)
     if shape.is_file and isinstance(node.value, str):
         name = Path(os.path.expanduser(node.value))  # noqa: PTH111 - keeps an unknown ~user
@@ -51,6 +61,9 @@ def resolve_paths(node: Node, runs: Path = RUNS, shape: Shape = SHAPE) -> Node:
         folder = Path(node.mark.file).parent if node.mark.line else Path()
         if node.mark.line and shape.is_file_of_run and name.is_relative_to(RUNS):
             folder, name = runs, name.relative_to(RUNS)
+        if shape.takes_pattern and (files := matching_files(str(folder / name))):
+            matches = [replace(node, value=str(Path(file).resolve())) for file in files]
+            return replace(node, value=matches)
         return replace(node, value=str((folder / name).resolve()))
     return node
 

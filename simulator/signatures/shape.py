@@ -64,6 +64,11 @@ class Shape:
         return any(marker.of_run for marker in self._file_names)
 
     @property
+    def takes_pattern(self) -> bool:
+        """Whether a pattern in this field stands for a list of files."""
+        return any(marker.takes_pattern for marker in self._file_names)
+
+    @property
     def names(self) -> list[str]:
         """The keys that this section or field accepts.
 

@@ -11,7 +11,8 @@ from numpy.typing import NDArray
 from simulator.diagnostics.errors import DataError
 from simulator.host.memory import refuse_above
 from simulator.learning.data.corpus import MARKS
-from simulator.learning.data.dataset import TEST_EVERY, Columns, Dataset, Samples, held_out
+from simulator.learning.data.dataset import Columns, Dataset, Samples, held_out
+from simulator.learning.data.default_split import TEST_EVERY
 from simulator.learning.data.sequences import sequences
 from simulator.learning.data.targets import read_targets
 from simulator.learning.task import NONE, Task

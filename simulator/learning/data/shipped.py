@@ -14,6 +14,7 @@ import numpy as np
 from numpy.typing import NDArray
 
 from simulator.learning.data.dataset import Dataset, dataset
+from simulator.learning.data.default_split import using_regression_split
 
 
 def digits(rng: np.random.Generator | None = None, *, shuffled: bool = False) -> Dataset:
@@ -97,7 +98,8 @@ def _table(name: str) -> Dataset:
     inputs, targets, digest = _load_bundled(name)
     has_classes = targets.dtype.kind in 'iu'
     converted = targets.astype(np.intp) if has_classes else targets[:, None]
-    return dataset(name, inputs, converted, sha256=digest, standardize=True)
+    with using_regression_split('every_fifth'):  # its rows have no cycle
+        return dataset(name, inputs, converted, sha256=digest, standardize=True)
 
 
 def _load_bundled(name: str) -> tuple[NDArray[Any], NDArray[Any], str]:

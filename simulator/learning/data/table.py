@@ -2,26 +2,32 @@
 
 from __future__ import annotations
 
+import os
 from collections.abc import Sequence
-from hashlib import file_digest
-from typing import Any, Literal
+from hashlib import sha256
+from pathlib import Path
+from typing import Annotated, Any, Literal, TypeAlias
 
 import numpy as np
+from annotated_types import MinLen
 from numpy.typing import NDArray
 
-from simulator.diagnostics.errors import DataError, as_sentence, did_you_mean
+from simulator.diagnostics.errors import DataError, as_sentence
 from simulator.diagnostics.notices import collect_warnings, plural, preview, warn
 from simulator.files import Decimal, Table, read_table, report_similar
 from simulator.files.numbers import is_number
+from simulator.files.patterns import is_pattern, matching_files
 from simulator.files.text import open_binary
 from simulator.host.memory import refuse_above
-from simulator.learning.data.columns import Column, LazyColumns, parse_column
-from simulator.learning.data.dataset import NO_COLUMNS, Dataset, dataset, held_out
-from simulator.learning.data.saved_index import is_saved_index, warn_of_dropped_index
+from simulator.learning.data.columns import Column
+from simulator.learning.data.dataset import NO_COLUMNS, Dataset, Samples, dataset, held_out
+from simulator.learning.data.joined_tables import JoinedTables, for_each_file
 from simulator.learning.data.targets import Kind, read_targets
-from simulator.units import InputFile
+from simulator.units import FileName
 
 Missing = Literal['refuse', 'drop', 'mean']
+_Pattern: TypeAlias = Annotated[str, FileName(takes_pattern=True)]
+_Files: TypeAlias = _Pattern | Annotated[list[_Pattern], MinLen(1)]
 
 MAX_CATEGORIES = 100
 _BLOCK_ROWS = 2048
@@ -30,8 +36,9 @@ _BLOCK_ROWS = 2048
 def csv(
     _rng: np.random.Generator | None = None,
     *,
-    path: InputFile,
+    path: _Files,
     target: str | int,
+    test_path: _Files | None = None,
     kind: Kind | None = None,
     drop: list[str | int] = [],  # noqa: B006, read only
     categories: list[str | int] = [],  # noqa: B006, read only
@@ -42,14 +49,18 @@ def csv(
     standardize: bool = True,
     test_split: bool | None = None,
 ) -> Dataset:
-    """Dataset from a CSV or TSV file, with text columns one-hot encoded.
+    """Dataset from CSV or TSV files, with text columns one-hot encoded.
 
     Parameters
     ----------
-    path : str
-        The file.
+    path : str or list of str
+        The file, a list of files, or a pattern such as ``sites/*.csv``. Columns are matched by
+        name. A list or pattern adds the column ``file`` for the ``column`` partition, unless the
+        files have such a column. The added column is never an input.
     target : str or int
         The column to predict: its name, or its position (1 is the first, -1 the last).
+    test_path : str or list of str
+        The test data, in the same forms as `path`. By default, a fifth of the rows is held out.
     kind : str
         Whether the target holds ``classes`` (in sorted order) or ``values``. By default, text and
         integers are classes.
@@ -75,42 +86,101 @@ def csv(
         If false, train on all samples, and measure the test scores on the training set.
     """
     names = [name for name in (target, *drop, *categories) if isinstance(name, str)]
+    train_files = _list_files(path)
+    files = train_files + _list_files(test_path or [])
+    _reject_repeated(files, len(train_files))
+    layout = {'separator': separator, 'decimal': decimal, 'expected': names}
     with collect_warnings() as warnings:
-        table = read_table(
-            path,
-            DataError,
-            separator=separator,
-            decimal=decimal,
-            header=header,
-            expected=names,
-            convert_numbers=True,
+        tables = for_each_file(files, lambda number: _read(files[number], header, **layout))
+        table = JoinedTables(
+            tables[: len(train_files)], tables[len(train_files) :], is_list=train_files != [path]
         )
-        if not len(table):
-            raise DataError(
-                f'{path}: The table contains no data. Expected a header and at least one row.'
-            )
-        if header is None:
-            _warn_about_header(table)
-        features, target_column = _used_columns(table, target, drop, categories)
+        *features, target_column = table.used_columns(
+            target, drop, categories, allow_gaps=missing != 'refuse'
+        )
         rows = _complete_rows(table, features, target_column, missing)
-        features = [column.select(rows) for column in features]
-        inputs, encodings = _inputs(table, features)
+        count = int(np.searchsorted(rows, table.first_test_row))
+        inputs, encodings = _inputs(table, [column.select(rows) for column in features], count)
         targets, classes = _targets(table, target_column.select(rows), kind)
-    with open_binary(path, DataError) as file:
-        sha256 = file_digest(file, 'sha256').hexdigest()  # type: ignore[arg-type]
+    if classes and (is_unseen := ~np.isin(targets[count:], targets[:count])).any():
+        row = count + int(is_unseen.argmax())
+        alternative = (
+            '' if target_column.numbers is None else ' For regression, set `kind: values`.'
+        )
+        raise DataError(
+            f'{table.locate(rows[row])}: The test class {classes[targets[row]]!r} does not occur '
+            f'in the training data. Correct the label, or remove the row.{alternative}'
+        )
     test_split = test_split is not False
     data = dataset(
-        table.name, inputs, targets, sha256=sha256, standardize=standardize, test_split=test_split
+        table.name,
+        inputs[:count],
+        targets[:count],
+        Samples(inputs[count:], targets[count:]) if test_path else None,
+        _digest(files),
+        standardize=standardize,
+        test_split=test_split,
     )
-    if table.decimal == ',':
-        encodings.append('The decimal separator is a comma.')
-    is_test = held_out(targets) & test_split
+    if with_comma := [part.name for part in tables if part.decimal == ',']:
+        where = f' in {preview(with_comma)}' if len(with_comma) < len(tables) else ''
+        encodings.append(f'The decimal separator is a comma{where}.')
+    is_test = rows >= table.first_test_row if test_path else held_out(targets) & test_split
     return data._replace(
         classes=classes,
-        columns=LazyColumns(table, rows[~is_test]),
-        test_columns=LazyColumns(table, rows[is_test]) if test_split else NO_COLUMNS,
+        columns=table.metadata(rows[~is_test]),
+        test_columns=table.metadata(rows[is_test]) if test_split else NO_COLUMNS,
         notes=(*encodings, *warnings),
     )
+
+
+def _list_files(paths: str | list[str]) -> list[str]:
+    files = []
+    for path in paths if isinstance(paths, list) else [paths]:
+        if os.path.isdir(path):  # noqa: PTH112 - does not raise for an invalid name
+            raise DataError(
+                f'{path}: Expected a file, found a folder. To read the tables in it, use a '
+                f'pattern such as `{Path(path).name}/*.csv`.'
+            )
+        matches = matching_files(path)
+        if not matches and is_pattern(path):
+            raise DataError(f'{path}: No file matches this pattern. Check the folder and suffix.')
+        files += matches or [path]
+    return files
+
+
+def _reject_repeated(files: Sequence[str], training_files: int) -> None:
+    """Reject a file that would count twice, or be tested on after it was trained on."""
+    positions: dict[str, int] = {}
+    for position, file in enumerate(files):
+        first = positions.setdefault(os.path.realpath(file), position)
+        if first < training_files <= position:
+            raise DataError(
+                f'{file}: The file is in both `path` and `test_path`, so the model would be '
+                'tested on its training data. Change `path` to leave it out.'
+            )
+        if first != position:
+            raise DataError(f'{file}: The file is listed twice. Remove one of the entries.')
+
+
+def _read(path: str, header: bool | None, **layout: Any) -> Table:
+    table = read_table(path, DataError, header=header, convert_numbers=True, **layout)
+    if not len(table):
+        raise DataError(
+            f'{path}: The table contains no data. Expected a header and at least one row.'
+        )
+    if header is None:
+        _warn_about_header(table)
+    return table
+
+
+def _digest(files: Sequence[str]) -> str:
+    """Return the SHA-256 hash of the concatenated files."""
+    digest = sha256()
+    for path in files:
+        with open_binary(path, DataError) as file:
+            while block := file.read(2**18):
+                digest.update(block)
+    return digest.hexdigest()
 
 
 def _warn_about_header(table: Table) -> None:
@@ -129,59 +199,8 @@ def _warn_about_header(table: Table) -> None:
         )
 
 
-def _index(table: Table, column: str | int) -> int:
-    """Return the index of a column given by name or position."""
-    if (index := table.find(str(column))) is not None:
-        return index
-    width = len(table.header)
-    if str(column).removeprefix('-').isdecimal() and 1 <= abs(position := int(column)) <= width:
-        return position - 1 if position > 0 else width + position
-    hint = did_you_mean(column, table.header)
-    if not table.header_line:
-        hint = (
-            f'. The file has no header, so specify a position from 1 to {width}, or -1 for '
-            'the last column.'
-        )
-    raise DataError(f'{table.path}: Unknown column {column!r}{hint}')
-
-
-def _used_columns(
-    table: Table, target: str | int, drop: Sequence[str | int], categories: Sequence[str | int]
-) -> tuple[list[Column], Column]:
-    """Return the parsed feature columns and the target column."""
-    target_index = _index(table, target)
-    dropped = {_index(table, column) for column in drop}
-    categorical = {_index(table, column) for column in categories}
-    if len(set(table.header)) < len(table.header):
-        for name in filter(None, table.header):
-            table.find(name)  # rejects a duplicate
-    features = []
-    for index in range(len(table.header)):
-        if index == target_index or index in dropped:
-            continue
-        column = parse_column(table, index, categorical=index in categorical)
-        if not table.header[index] and column.gaps.all():
-            continue  # an empty, unnamed spacer column
-        if index not in categorical and is_saved_index(table.header, index, column.values):
-            warn_of_dropped_index(table.name, table.header[index], index)
-        else:
-            features.append(column)
-    if not features:
-        raise DataError(
-            f'{table.path}: No feature columns remain. Expected at least one column other '
-            f'than the target {target!r} that is not dropped.'
-        )
-    if identifiers := [column.name for column in features if column.looks_like_id()]:
-        warn(
-            f'{table.name}: Columns that look like ids are used as features '
-            f'({preview(identifiers)}). Add them to `drop` to exclude them.',
-            kind='id_features',
-        )
-    return features, parse_column(table, target_index, categorical=target_index in categorical)
-
-
 def _complete_rows(
-    table: Table, features: Sequence[Column], target_column: Column, missing: Missing
+    table: JoinedTables, features: Sequence[Column], target_column: Column, missing: Missing
 ) -> NDArray[np.intp]:
     """Apply the missing-value policy and return the indices of the rows to keep.
 
@@ -190,27 +209,21 @@ def _complete_rows(
     with_gaps = [column for column in (*features, target_column) if column.gaps.any()]
     if not with_gaps:
         return np.arange(len(table))
-    if missing == 'refuse':
-        column = with_gaps[0]
-        row = int(column.gaps.argmax())
-        raise DataError(
-            f'{table.path}:{table.lines[row]}: Column {column.name!r} has a missing value '
-            f'({table.cells(column.position)[row].as_py()!r}). Set `missing` to `drop` or '
-            '`mean`.'
-        )
     incomplete = np.logical_or.reduce([column.gaps for column in with_gaps])
     dropped = incomplete if missing == 'drop' else target_column.gaps
-    if dropped.all():
-        if target_column.gaps.all():
+    for part, start in zip(table.tables, table.starts, strict=False):
+        own = slice(start, start + len(part))
+        if target_column.gaps[own].all():
             raise DataError(
-                f'{table.path}: The target column {target_column.name!r} is empty. Set `target` '
-                'to another column.'
+                f'{part.path}: The target column {target_column.name!r} is empty. Set `target` '
+                'to another column' + (', or leave out the file.' if len(table.tables) > 1 else '.')
             )
-        emptiest = max(with_gaps, key=lambda column: column.gaps.sum())
-        raise DataError(
-            f'{table.path}: Every row has missing values, most often in column '
-            f'{emptiest.name!r}. Add that column to `drop`, or set `missing: mean`.'
-        )
+        if dropped[own].all():
+            emptiest = with_gaps[np.argmax([column.gaps[own].sum() for column in with_gaps])]
+            raise DataError(
+                f'{part.path}: Every row has missing values, most often in column '
+                f'{emptiest.name!r}. Add that column to `drop`, or set `missing: mean`.'
+            )
     for verb, rows in (('dropped', dropped), ('filled in', incomplete & ~dropped)):
         if rows.any():
             causes = [target_column] if missing == 'mean' and rows is dropped else with_gaps
@@ -223,25 +236,37 @@ def _complete_rows(
     return np.flatnonzero(~dropped)
 
 
-def _inputs(table: Table, features: Sequence[Column]) -> tuple[NDArray[np.float64], list[str]]:
+def _inputs(
+    table: JoinedTables, features: Sequence[Column], training_rows: int
+) -> tuple[NDArray[np.float64], list[str]]:
     """Build the feature matrix, one-hot encoding the categorical columns.
 
-    Also return one message per encoded column for the user.
+    Also return one message per encoded column for the user. The rows after *training_rows* are
+    those of `test_path`, and do not affect the means that fill gaps.
     """
     parts: list[NDArray[Any]] = []
     notes = []
     for column in features:
         if column.numbers is None:
             names, codes = _categories(table, column)
+            counts = np.bincount(codes[:training_rows], minlength=len(names))
+            if len(unseen := np.flatnonzero(counts == 0)):
+                warn(
+                    f'{table.name}: Column {column.name!r} has categories that occur only in '
+                    f'`test_path` ({preview([names[code] for code in unseen])}), so the model '
+                    'cannot learn them. Check their spelling, or add the column to `drop`.',
+                    kind='assumption_violated',
+                )
             parts += [codes == code for code in range(len(names))]
             if len(names) > 1:
                 notes.append(
                     f'Column {column.name!r} is one-hot encoded with {len(names)} categories.'
                 )
-        elif column.gaps.all():
+        elif column.gaps[:training_rows].all():
             raise DataError(f'{table.path}: Column {column.name!r} is empty. Add it to `drop`.')
         elif column.gaps.any():
-            parts.append(np.where(column.gaps, np.nanmean(column.numbers), column.numbers))
+            mean = np.nanmean(column.numbers[:training_rows])
+            parts.append(np.where(column.gaps, mean, column.numbers))
         else:
             parts.append(column.numbers)
     count = len(parts[0])
@@ -258,7 +283,7 @@ def _inputs(table: Table, features: Sequence[Column]) -> tuple[NDArray[np.float6
     return inputs, notes
 
 
-def _categories(table: Table, column: Column) -> tuple[list[str], NDArray[np.intp]]:
+def _categories(table: JoinedTables, column: Column) -> tuple[list[str], NDArray[np.intp]]:
     names, codes = column.categories()
     if len(names) > MAX_CATEGORIES:
         cause = ' and looks like an id' if len(names) == len(codes) else ''
@@ -271,7 +296,7 @@ def _categories(table: Table, column: Column) -> tuple[list[str], NDArray[np.int
 
 
 def _targets(
-    table: Table, column: Column, kind: Kind | None
+    table: JoinedTables, column: Column, kind: Kind | None
 ) -> tuple[NDArray[Any], tuple[str, ...]]:
     source = f'{table.path}: column {column.name!r}'
     if column.numbers is not None:

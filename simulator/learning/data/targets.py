@@ -9,7 +9,7 @@ import numpy as np
 from numpy.typing import NDArray
 
 from simulator.diagnostics.errors import DataError
-from simulator.learning.data.dataset import TEST_EVERY
+from simulator.learning.data.default_split import TEST_EVERY
 
 Kind = Literal['classes', 'values']
 
@@ -74,10 +74,14 @@ def read_targets(
             f'{len(classes)} distinct integer targets. Set `kind: values` for regression or '
             '`kind: classes` for classification.'
         )
-    names = tuple(
-        f'{values:g}' if isinstance(values, float) else str(values) for values in classes.tolist()
-    )
+    names = tuple(map(_class_name, classes.tolist()))
     return [np.searchsorted(classes, values).astype(np.intp) for values in flat], names
+
+
+def _class_name(label: Any) -> str:
+    if not isinstance(label, float):
+        return str(label)
+    return str(int(label)) if label.is_integer() else f'{label:g}'
 
 
 def _flatten_targets(targets: NDArray[Any]) -> NDArray[Any]:

@@ -12,6 +12,7 @@ from simulator.diagnostics.notices import collect_warnings, warn
 from simulator.files.digests import Digests, content_digests
 from simulator.identity.generators import GeneratorWatch, report_generators
 from simulator.learning import Dataset
+from simulator.learning.data.default_split import RegressionSplit, using_regression_split
 from simulator.learning.data.downloads import (
     Lookup,
     NotDownloadedError,
@@ -19,6 +20,7 @@ from simulator.learning.data.downloads import (
     without_downloads,
 )
 from simulator.scenario.inputs import input_files
+from simulator.scenario.schema import Learning
 from simulator.seeds import Seeds
 from simulator.signatures import Choice, Entry, Shape
 
@@ -61,17 +63,22 @@ class _Loaded(NamedTuple):
 
 
 # Datasets by seed, most recently used last. The seed is None if the loader used no randomness.
-_cache: dict[tuple[Choice, int | None], _Loaded] = {}
+_cache: dict[tuple[Choice, RegressionSplit, int | None], _Loaded] = {}
 
 
-def load_dataset(choice: Choice, seed: int) -> Dataset:
+def dataset_of(section: Learning, seed: int) -> Dataset:
+    """Load the dataset of a `learning` section."""
+    return load_dataset(section.data, seed, section.regression_split)
+
+
+def load_dataset(choice: Choice, seed: int, split: RegressionSplit = None) -> Dataset:
     """Load a dataset, using a cache shared by all runs.
 
     A dataset is loaded again if its files or its plug-in have changed. The loader's warnings are
     emitted again on each cache hit.
     """
     files = content_digests(_named_files(choice))
-    key = choice, None if (choice, None) in _cache else seed
+    key = choice, split, None if (choice, split, None) in _cache else seed
     loaded = _cache.pop(key, None)
     is_cacheable = True
     if loaded is None or not loaded.is_current(choice, files):
@@ -79,11 +86,15 @@ def load_dataset(choice: Choice, seed: int) -> Dataset:
         rng = Seeds(seed).stream('data')
         before = _state(rng)
         generators = GeneratorWatch()
-        with collect_warnings() as warnings, recorded_lookups() as lookups:
+        with (
+            collect_warnings() as warnings,
+            recorded_lookups() as lookups,
+            using_regression_split(split),
+        ):
             dataset = choice(rng)
         used = generators.used() if choice.is_plugin else set()
         loaded = _Loaded(dataset, warnings, _size(dataset), choice.entry, files, lookups, used)
-        key = choice, None if _state(rng) == before else seed
+        key = choice, split, None if _state(rng) == before else seed
         # A file may have changed while it was being read.
         is_cacheable = loaded.is_current(choice, content_digests(_named_files(choice)))
     report_generators(loaded.generators)
@@ -105,7 +116,7 @@ def finds_own_files(choice: Choice) -> bool:
     return choice.is_plugin or 'root' in choice.options or bool(choice.options.get('name'))
 
 
-def local_digest(choice: Choice, seed: int) -> str | None:
+def local_digest(choice: Choice, seed: int, split: RegressionSplit = None) -> str | None:
     """Return the hash of a dataset, or None if it would have to be downloaded.
 
     Raises
@@ -115,7 +126,7 @@ def local_digest(choice: Choice, seed: int) -> str | None:
     """
     try:
         with without_downloads(), collect_warnings():
-            return load_dataset(choice, seed).sha256
+            return load_dataset(choice, seed, split).sha256
     except NotDownloadedError:
         return None
 

@@ -7,9 +7,12 @@ from pathlib import Path
 import numpy as np
 
 from simulator.diagnostics.errors import DataError
+from simulator.diagnostics.notices import warn
 from simulator.learning import Dataset, Learning, Model
 from simulator.learning.layout import check_same, check_vocabulary, common, reorder_arrays
 from simulator.results.folder_names import with_variant_folder
+from simulator.results.traces import read_manifest
+from simulator.scenario.build.datasets import dataset_of
 from simulator.scenario.build.learning import load_dataset
 from simulator.scenario.build.model_files import MODEL, find_model_file, read_model
 from simulator.scenario.build.trained import scenario_of
@@ -79,6 +82,29 @@ def check_unseen(file: Path, section: Section, data: Dataset) -> None:
         )
 
 
+def _warn_of_other_split(file: Path, section: Section, seed: int) -> None:
+    """Warn if a checkpoint was trained on this regression data with the other test split."""
+    data = dataset_of(section, seed)
+    if data.task.labels:
+        return
+    try:
+        earlier = scenario_of(file.with_name('scenario.yaml')).learning
+    except DataError:  # a checkpoint can be used without its scenario
+        return
+    if earlier is None or earlier.regression_split == section.regression_split:
+        return
+    other = load_dataset(section.data, seed, earlier.regression_split)
+    manifest = read_manifest(file.parent) if file.with_name('manifest.json').is_file() else {}
+    is_same_source = other.sha256 in (manifest.get('data') or {}).values()
+    if is_same_source and other.test_digests != data.test_digests:
+        warn(
+            "The checkpoint was trained on most of this run's test samples, because its run "
+            'split the data differently. Train it again, or set `learning.regression_split: '
+            f'{earlier.regression_split or "null"}`.',
+            kind='assumption_violated',
+        )
+
+
 def is_pending_run(path: Path) -> bool:
     """Return whether *path* refers to a run folder that does not contain a saved model yet."""
     path = with_variant_folder(path)
@@ -96,6 +122,7 @@ def start_from(section: Section, seed: int, learning: Learning) -> None:
     try:
         file = find_model_file(Path(section.start or ''), seed)
         check_unseen(file, section, learning.data)
+        _warn_of_other_split(file, section, seed)
         from simulator.learning.pretrained.adapters import complete_adapter
 
         arrays = complete_adapter(learning.model, read_model(file), file)

@@ -25,8 +25,9 @@ from simulator.scenario.build.cluster import (
     link_settings_of,
     shared_builder,
 )
+from simulator.scenario.build.datasets import dataset_of
 from simulator.scenario.build.deployment import group_gpus, worker_gpus
-from simulator.scenario.build.learning import build_model, load_and_partition, load_dataset
+from simulator.scenario.build.learning import build_model, load_and_partition
 from simulator.scenario.build.run_info import describe_run
 from simulator.scenario.build.speeds import (
     measured_sections,
@@ -173,7 +174,7 @@ class RunSetup:
         """The model. Requires `learning`, but not a valid partition."""
         section = self.scenario.learning
         assert section is not None  # noqa: S101
-        dataset = load_dataset(section.data, self.scenario.seed)
+        dataset = dataset_of(section, self.scenario.seed)
         if section.model.properties.tokenizer and dataset.vocabulary:
             raise DataError(
                 f'A pretrained model requires its own token ids, but {dataset.name} has another '
@@ -237,7 +238,7 @@ def scored_by(scenario: Scenario) -> str:
     if scenario.learning is None:
         return 'loss'
     try:
-        task = load_dataset(scenario.learning.data, scenario.seed).task
+        task = dataset_of(scenario.learning, scenario.seed).task
     except NotDownloadedError:  # only in `check`; a run uses the dataset's actual task
         return 'perplexity' if scenario.learning.data.properties.next_token else 'accuracy'
     if task.tokens and task.steps:

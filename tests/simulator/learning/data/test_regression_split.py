@@ -1,0 +1,104 @@
+"""The test rows of users' regression data, in new and in stored runs."""
+
+import json
+
+import numpy as np
+import pandas as pd
+import pytest
+
+import bosphorus
+from bosphorus.plugin import dataset
+from simulator.learning.data.default_split import using_regression_split
+from simulator.learning.data.files import npz
+from simulator.learning.data.libsvm import libsvm
+from simulator.learning.data.shipped import _load_bundled, diabetes
+from simulator.learning.data.table import csv
+from simulator.learning.data.user_datasets import UserDataset
+
+pytestmark = pytest.mark.filterwarnings('ignore::bosphorus.BosphorusWarning')
+
+ROWS = np.arange(200.0)
+
+
+class Pairs:
+    def __len__(self):
+        return len(ROWS)
+
+    def __getitem__(self, row):
+        return ROWS[row, None], row + 0.5
+
+
+@pytest.fixture(autouse=True)
+def files(tmp_path, monkeypatch):
+    monkeypatch.chdir(tmp_path)
+    table = pd.DataFrame({'x': ROWS, 'house': ROWS % 10, 'y': ROWS + 0.5})
+    table.to_csv('load.csv', index=False)
+    table.assign(y=ROWS // 100).to_csv('classes.csv', index=False)
+    np.savez('load.npz', inputs=ROWS[:, None], targets=ROWS + 0.5)
+    (tmp_path / 'load.svm').write_text(''.join(f'{row + 0.5} 1:{row}\n' for row in ROWS))
+
+
+def run(path='load.csv', **learning):
+    data = {'csv': {'path': path, 'target': 'y'}}
+    scenario = {
+        'stop': {'rounds': 2},
+        'cluster': {'topology': {'star': {'clients': 10, 'servers': 1}}},
+        'learning': {'data': data, 'model': 'linear', 'optimizer': {'sgd': {'lr': 0.1}}} | learning,
+        'training': 'fedavg',
+        'record': {'model': True},
+    }
+    return bosphorus.run(scenario, seed=1, progress=False).runs[0]
+
+
+READERS = {
+    'csv': lambda: csv(path='load.csv', target='y', standardize=False),
+    'npz': lambda: npz(path='load.npz'),
+    'libsvm': lambda: libsvm(path='load.svm'),
+    'plug-in': lambda: dataset('load', ROWS[:, None], ROWS[:, None]),
+    'object': lambda: UserDataset(Pairs())(None),
+}
+
+
+@pytest.mark.parametrize('reader', READERS)
+def test_one_row_of_each_five_is_tested_and_all_weekdays_occur(reader):
+    data = READERS[reader]()
+    tested = data.test.inputs[:, 0]
+    assert (tested // 5).tolist() == [*range(40)]
+    assert set(tested % 5) == {0, 1, 2, 3, 4}
+    assert sorted([*tested, *data.train.inputs[:, 0]]) == ROWS.tolist()
+    assert READERS[reader]().test_digests == data.test_digests
+    with using_regression_split('every_fifth'):
+        assert READERS[reader]().test.inputs[:, 0].tolist() == ROWS[4::5].tolist()
+
+
+def test_classes_and_bundled_data_keep_every_fifth_row():
+    data = csv(path='classes.csv', target='y', standardize=False)
+    assert data.test.inputs[:, 0].tolist() == ROWS[4::5].tolist()
+    targets = _load_bundled('diabetes')[1][4::5]
+    assert np.corrcoef(diabetes().test.targets[:, 0], targets)[0, 1] == pytest.approx(1)
+
+
+@pytest.mark.slow
+def test_all_households_of_a_table_sorted_by_time_train():
+    assert run(partition={'column': {'name': 'house'}}).summary['clients'] == 10
+
+
+def test_clients_that_have_only_test_rows_are_named():
+    with pytest.raises(bosphorus.BosphorusError, match=r"'4.0', '9.0' are in the test set"):
+        run('classes.csv', partition={'column': {'name': 'house'}})
+
+
+@pytest.mark.slow
+def test_a_stored_run_keeps_its_split_and_its_model_warns_of_the_leak():
+    old = run(regression_split='every_fifth')
+    loss, folder = old.summary['test_loss'], old.folder
+    scenario = folder / 'scenario.yaml'
+    scenario.write_text(scenario.read_text().replace('  regression_split: every_fifth\n', ''))
+    assert 'regression_split' not in scenario.read_text()
+    (folder / 'manifest.json').write_text(json.dumps({**old.manifest, 'format': 6}))
+
+    assert bosphorus.run(scenario, out='again', progress=False).runs[0].summary['test_loss'] == loss
+    assert run().summary['test_loss'] != loss
+    assert 'was trained on most' in str(run(start=str(folder)).summary['warnings'])
+    advised = run(start=str(folder), regression_split='every_fifth')
+    assert 'was trained on most' not in str(advised.summary['warnings'])
