@@ -14,6 +14,7 @@ from analysis.causes.attribution import (
     trains_by_epochs,
 )
 from analysis.causes.split import MAX_SEEDS, RunSplit, Split
+from analysis.metrics.node_names import given_names
 from analysis.reading.load import Run
 from analysis.wording.text import join_items
 from simulator.results.metric_names import builtin_results
@@ -34,7 +35,7 @@ def label_cause(cause: str, split: Split) -> str:
     if cause != 'bandwidth':
         return describe_cause(cause, split)
     name = _common_bottleneck(split)
-    return name.partition(' (')[0] or CAUSES[cause].label
+    return name.partition(' (TCP ')[0] or CAUSES[cause].label
 
 
 def _describe_slow_workers(split: Split) -> str:
@@ -50,7 +51,12 @@ def _describe_slow_workers(split: Split) -> str:
     if not all(_account_for_most(workers, run.slow_times) for run, _ in split.traced):
         return ''
     noun = 'worker' if len(workers) == 1 else 'workers'
-    return f'slow {noun} {join_items([*map(str, workers)])}'
+    return f'slow {noun} {_list_nodes(first, workers)}'
+
+
+def _list_nodes(run: Run, nodes: list[int]) -> str:
+    names = given_names(run)
+    return join_items([names.get(node, str(node)) for node in nodes])
 
 
 def _slow_workers(run: Run) -> list[int]:
@@ -93,9 +99,9 @@ def _name_bottleneck(split: RunSplit) -> str:
     if len(edges) > 1:
         return '' if hosts else 'the shared links between switches'
     if len(hosts) == 1:
-        return f"host {hosts[0]}'s link"
+        return f"host {_list_nodes(split.run, hosts)}'s link"
     kind = 'link between hosts' if hosts else 'shared link between switches'
-    return f'the {kind} {ends[0]} and {ends[1]}'
+    return f'the {kind} {_list_nodes(split.run, ends)}'
 
 
 def _has_gpu_nodes(run: Run) -> bool:

@@ -11,8 +11,9 @@ from matplotlib.collections import LineCollection
 
 from analysis.arrangement.groups import Group
 from analysis.figures.bends import route_links
-from analysis.figures.style import INK, MUTED, PAPER, USE_COLOURS
+from analysis.figures.style import INK, MUTED, PAPER, USE_COLOURS, literal
 from analysis.metrics import by_link
+from analysis.metrics.node_names import given_names
 from analysis.metrics.rates import TIE, fullest_link
 from analysis.reading.load import Run
 from simulator.results.metric_names import builtin_results
@@ -21,6 +22,7 @@ EDGES: Final = 1200
 """Maximum number of links to draw; a larger network shows its fullest links."""
 
 _NAMED = 40  # maximum number of labeled nodes
+_NAME_SIZE = 0.22, 0.06  # width and height of a typical name, relative to the map
 _LAID_OUT = 300  # maximum number of nodes for the spring layout
 _NODES = {'switch': ('s', 0.9, MUTED), 'server': ('D', 0.9, INK), 'worker': ('o', 1.0, PAPER)}
 
@@ -50,6 +52,8 @@ def topology(ax: Axes, g: Group, *, most: float | None = None) -> Axes:
     _draw_nodes(ax, g.first, places)
     if len(places) > _NAMED:
         _name_bottlenecks(ax, g.first, places)
+    else:
+        _write_names(ax, g.first, places)
     ax.set_aspect('auto' if is_stretched else 'equal', adjustable='datalim')
     ax.margins(0.08)
     ax.set_axis_off()
@@ -138,6 +142,23 @@ def _number(ax: Axes, places: dict[int, tuple[float, float]], colour: str) -> No
         )
 
 
+def _write_names(ax: Axes, run: Run, places: dict[int, tuple[float, float]]) -> None:
+    """Write names above the nodes, starting at the fullest links, unless they would overlap."""
+    names = given_names(run)
+    if not names:
+        return
+    extent = np.ptp([*places.values()], axis=0).max() or 1.0
+    written: list[int] = []
+    for node in dict.fromkeys(_edges(run)[::-1][['a', 'b']].to_numpy().ravel().tolist()):
+        gaps = (np.abs(np.subtract(places[node], places[other])) / extent for other in written)
+        if node in names and all((gap > _NAME_SIZE).any() for gap in gaps):
+            written.append(node)
+            ax.annotate(
+                literal(names[node]), places[node], (0, 9), textcoords='offset points',
+                ha='center', size=8, color=INK, zorder=12,
+            )  # fmt: skip
+
+
 def _name_bottlenecks(ax: Axes, run: Run, places: dict[int, tuple[float, float]]) -> None:
     """Label the ends of the links that a report names: the fullest, and that with most bytes."""
     links = by_link(run).sort_values('link')
@@ -147,4 +168,5 @@ def _name_bottlenecks(ax: Axes, run: Run, places: dict[int, tuple[float, float]]
         rows[0] = links['link'].tolist().index(fullest[0].id)
     box = {'boxstyle': 'round,pad=0.2', 'facecolor': PAPER, 'edgecolor': INK, 'linewidth': 0.8}
     for node in np.unique(links.iloc[rows][['source', 'target']]).tolist():
-        ax.text(*places[node], str(node), ha='center', va='center', size=8, bbox=box, zorder=12)
+        name = literal(given_names(run).get(node, str(node)))
+        ax.text(*places[node], name, ha='center', va='center', size=8, bbox=box, zorder=12)

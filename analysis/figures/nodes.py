@@ -18,6 +18,7 @@ from analysis.figures.lanes import draw_shapes, rectangle, set_up_lanes, write_h
 from analysis.figures.style import ACTIVITY_COLOURS, INK, MUTED, PAPER, RULE, USE_COLOURS, look
 from analysis.metrics import by_node, by_pair, hosts
 from analysis.metrics.cache import once
+from analysis.metrics.node_names import node_names
 from analysis.metrics.rates import TIE
 from analysis.reading.load import Run
 from analysis.wording.text import number, quantity, unit_of
@@ -137,7 +138,7 @@ def _describe_busiest(run: Run, load: NDArray[np.float64]) -> str:
     most, used = ' '.join(_format_load(*load[first])), load[sizes > 0]
     if len(used) == 1 + len(ties):
         return f'{most} at each of {len(used):,} nodes'
-    name = f'{hosts(run)["role"].iloc[first] or "host"} {first}'
+    name = node_names(run)[first]
     more = f' and {len(ties):,} more' if ties else ''
     median = ' '.join(_format_load(*np.median(used, axis=0)))
     return f'{name}{more}: {most}; median {median}'

@@ -14,6 +14,7 @@ import pandas as pd
 import pyarrow.compute as pc
 
 from analysis.metrics import curve, round_ends, simulated_seconds, whole
+from analysis.metrics.node_names import given_names
 from analysis.metrics.routes import promises, routes
 from analysis.reading.load import Run
 from analysis.wording.text import join_items
@@ -106,6 +107,7 @@ def scene(run: Run, until: int, name: str, since: int = 0) -> dict[str, Any]:
             'x': _short(places[:, 0]),
             'y': _short(places[:, 1]),
             'role': [role or kind for role, kind in zip(nodes['role'], nodes['kind'], strict=True)],
+            'name': [*map(given_names(run).get, nodes['node'])],
             'attack': _attacks(run, len(nodes)),
         },
         'links': _links(run),

@@ -18,6 +18,7 @@ from analysis.figures.durations import round_block, round_tail, round_times
 from analysis.figures.staleness import staleness_block, worker_staleness
 from analysis.metrics import hosts, simulated_seconds
 from analysis.metrics.events import fault_periods
+from analysis.metrics.node_names import given_names
 from analysis.metrics.rounds import longest_round, round_seconds
 from analysis.metrics.spread import staleness_by_worker
 from analysis.reading.load import Run
@@ -140,7 +141,8 @@ def staleness_figure(study: Study, *, is_requested: bool) -> Figure | None:
 def _describe_stalest(group: Group) -> str:
     workers, values = staleness_by_worker(group.first)
     first, *ties = np.unique(workers[values == values.max()])
-    return f'up to {values.max():,.0f}' + ('' if ties else f' (worker {first})')
+    name = given_names(group.first).get(first, f'worker {first}')
+    return f'up to {values.max():,.0f}' + ('' if ties else f' ({name})')
 
 
 def _with_rounds(study: Study, *, is_requested: bool) -> tuple[list[Group], str]:

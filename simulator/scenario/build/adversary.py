@@ -11,6 +11,11 @@ import networkx as nx
 from simulator.cluster.failures.outages import resolve_nodes
 from simulator.diagnostics.errors import ScenarioError
 from simulator.registry import TrainingProperties
+from simulator.robust.attacks.class_labels import (
+    class_options,
+    with_positions,
+)
+from simulator.scenario.build.datasets import dataset_of
 from simulator.scenario.schema import WORKER_ROLES, Adversaries, Byzantine, Scenario
 from simulator.seeds import Seeds
 from simulator.signatures import Choice
@@ -39,7 +44,7 @@ def adversary_of(scenario: Scenario, graph: nx.Graph[int], seeds: Seeds) -> Adve
         Attackers(
             role,
             select_devices(role, section, graph, roles[role], seeds),
-            section.attacks,
+            tuple(_with_class_positions(attack, scenario) for attack in section.attacks),
             AttackPeriod(section.from_, section.until),
             section.knowledge,
             frozenset(section.vectors or ()),
@@ -51,6 +56,13 @@ def adversary_of(scenario: Scenario, graph: nx.Graph[int], seeds: Seeds) -> Adve
         if section.attacks
     ]
     return Adversary([group for group in attackers if group.devices], seeds)
+
+
+def _with_class_positions(attack: Choice, scenario: Scenario) -> Choice:
+    has_labels = any(isinstance(value, str) for value in class_options(attack).values())
+    if scenario.learning is None or not has_labels:
+        return attack
+    return with_positions(attack, dataset_of(scenario.learning, scenario.seed).class_labels)
 
 
 def byzantine_workers(

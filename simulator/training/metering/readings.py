@@ -7,6 +7,8 @@ from typing import Any, NamedTuple
 
 import networkx as nx
 
+from simulator.results.node_names import display_name, name_in_topology
+
 TIE = 0.999  # fraction of a maximum from which a value is printed with the same digits
 
 
@@ -30,11 +32,12 @@ def name_place(graph: nx.Graph[int], *nodes: int, ties: int = 0) -> str:
     >>> name_place(graph, 0, 1, ties=3), name_place(graph, -1)
     ('worker 0 → switch 1 and 3 more', '')
     """
-    names = [
-        f'{graph.nodes[node].get("role") or graph.nodes[node].get("kind", "host")} {node}'
-        for node in nodes
-        if node >= 0
-    ]
+    names = []
+    for node in nodes:
+        if node >= 0:
+            attributes = graph.nodes[node]
+            role = attributes.get('role') or attributes.get('kind', 'host')
+            names.append(display_name(node, role, name_in_topology(attributes)))
     return ' → '.join(names) + (f' and {ties:,} more' if ties else '')
 
 

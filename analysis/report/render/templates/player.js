@@ -90,7 +90,7 @@
       this.chosen = -1;
     }
 
-    nameOf(node) { return `${this.nodes.role[node]} ${node}`; }
+    nameOf(node) { return this.nodes.name?.[node] || `${this.nodes.role[node]} ${node}`; }
 
     disc(role, node) {
       const group = draw('g', { class: 'node', tabindex: 0, role: 'button', 'aria-label': this.nameOf(node) });
@@ -145,7 +145,7 @@
       const disc = role === 'server' ? ['rect', { x: -r, y: -r, width: 2 * r, height: 2 * r, rx: r / 4 }] : ['circle', { r }];
       draw(disc[0], { class: 'disc', ...disc[1] }, group);
       draw('circle', { class: 'pie', r: r / 2 - 0.5, 'stroke-width': r - 1, transform: 'rotate(-90)' }, group);
-      const text = role === 'worker' || r < 9 ? String(node) : this.nameOf(node);
+      const text = (role === 'worker' && !this.nodes.name?.[node]) || r < 9 ? String(node) : this.nameOf(node);
       const [across, down] = text.length < 3 ? this.away(node) : [0, Math.sign(this.away(node)[1] || 1)];
       const anchor = across > 0.4 ? 'start' : across < -0.4 ? 'end' : 'middle';
       draw('text', { x: (r + 6) * across, y: (r + 10) * down + 4, 'text-anchor': anchor }, group).textContent = text;

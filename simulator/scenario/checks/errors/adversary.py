@@ -6,9 +6,12 @@ from collections.abc import Iterator
 
 import networkx as nx
 
-from simulator.diagnostics.errors import ScenarioError
+from simulator.diagnostics.errors import DataError, ScenarioError
 from simulator.learning import Dataset
 from simulator.registry import AttackProperties
+from simulator.robust.attacks.class_labels import (
+    with_positions,
+)
 from simulator.scenario.build.adversary import (
     configured_roles,
     roles_of,
@@ -159,5 +162,10 @@ def _attack_errors(
     if properties.changes('data') and data is not None:
         task = data.task
         classes = task.outputs if task.labels else None
+        try:
+            attack = with_positions(attack, data.class_labels) if task.labels else attack
+        except DataError as error:
+            yield str(error)
+            return
         errors = list(properties.fits(task.inputs, classes, **attack.options))
         yield from errors or poisoning_errors(attack, data)

@@ -45,7 +45,6 @@ def run(path='load.csv', **learning):
         'cluster': {'topology': {'star': {'clients': 10, 'servers': 1}}},
         'learning': {'data': data, 'model': 'linear', 'optimizer': {'sgd': {'lr': 0.1}}} | learning,
         'training': 'fedavg',
-        'record': {'model': True},
     }
     return bosphorus.run(scenario, seed=1, progress=False).runs[0]
 

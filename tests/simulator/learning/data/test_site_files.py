@@ -1,7 +1,10 @@
 """CSV datasets of several files, against the same rows in one file and against pandas."""
 
+import json
 import shutil
+from io import BytesIO
 from pathlib import Path
+from zipfile import ZipFile
 
 import numpy as np
 import pandas as pd
@@ -10,6 +13,9 @@ import pytest
 import bosphorus
 from simulator.diagnostics.errors import DataError
 from simulator.learning.data.table import csv
+from simulator.scenario import load
+from simulator.sweep.plan import plan
+from simulator.sweep.remote.job_archive import archive_of, job_in
 
 pytestmark = pytest.mark.filterwarnings('ignore::bosphorus.BosphorusWarning')
 
@@ -178,3 +184,17 @@ def test_every_file_counts_for_the_id_and_a_stored_run_keeps_its_files(sites):
     save(sites[1], moved / 'sites/s11.csv')
     [again] = bosphorus.run(next(moved.rglob('scenario.yaml')), out='again', progress=False).runs
     assert again.summary['test_loss'] == first.summary['test_loss']
+
+
+def test_a_remote_worker_gets_all_files_even_if_their_names_are_equal(sites, tmp_path):
+    for number, table in enumerate(sites):
+        save(table, f'homes/{number}/train.csv')
+        save(table[: number + 1], f'homes/{number}/test.csv')
+    study = scenario(path='homes/*/train.csv', test_path='homes/*/test.csv')
+    Path('study.yaml').write_text(json.dumps(study))
+    job = plan(load(Path('study.yaml')), Path('runs'), [])[0]
+    ZipFile(BytesIO(archive_of(job))).extractall(tmp_path / 'worker')
+    shutil.rmtree('homes')
+    remote = job_in(tmp_path / 'worker')[0].spec.scenario.learning.data(None)
+    assert np.bincount(remote.columns['file']).tolist() == [20, 40, 30]
+    assert remote.test_columns['file'].tolist() == [0, 1, 1, 2, 2, 2]
