@@ -8,7 +8,7 @@ from __future__ import annotations
 
 import json
 import os
-from collections.abc import Collection
+from collections.abc import Collection, Iterable
 from contextlib import suppress
 from hashlib import sha256
 from pathlib import Path
@@ -34,12 +34,15 @@ class InputLog:
     folder : Path
     named_files : collection of str
         The input files that the scenario names. The run's ID covers their contents.
+    copies : iterable of Path
+        The places at which the run reads these files. They differ on a remote worker.
     """
 
-    def __init__(self, folder: Path, named_files: Collection[str]):
+    def __init__(self, folder: Path, named_files: Collection[str], copies: Iterable[Path] = ()):
         self._file = folder / INPUT_LOG
         self._named = {os.path.realpath(path) for path in named_files}
         self._options = _OPTIONS, '', sha256(ascii(sorted(self._named)).encode()).hexdigest()
+        self._named.update(map(os.path.realpath, copies))
         self._lines = dict.fromkeys(_read_lines(self._file))
         self._values: dict[tuple[str, str], tuple[object, str | None]] = {}
 
@@ -97,6 +100,14 @@ def logged_files(folder: Path) -> list[tuple[str, str]]:
     """Return the path and the hash of each file that the run in *folder* has found and read."""
     lines = _read_lines(folder / INPUT_LOG)
     return [(name, digest) for kind, name, digest in lines if kind == FILE and digest]
+
+
+def missing_paths(folder: Path) -> list[str]:
+    """Return the paths that the run in *folder* has tried to read or looked for in vain."""
+    lines = _read_lines(folder / INPUT_LOG)
+    return [
+        name for kind, name, value in lines if (kind, value) in ((FILE, ''), (LOOKUP, 'missing'))
+    ]
 
 
 def _read_lines(file: Path) -> list[Line]:

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import sys
 from collections.abc import Iterator, Sequence
-from contextlib import ExitStack, contextmanager, nullcontext
+from contextlib import AbstractContextManager, ExitStack, contextmanager, nullcontext
 from dataclasses import replace
 from functools import cache, partial
 from pathlib import Path
@@ -69,6 +69,15 @@ def warn_about_reuse(
     """Report the components that prevent reuse, and the modules that differ from their files."""
     for message in reuse_warnings(specs, plugins):
         show_warning(message, progress=progress)
+
+
+def using_cluster(address: str | None, plugins: Sequence[Path]) -> AbstractContextManager[None]:
+    """Keep the processes on the Dask cluster at *address*, if any, until a `with` block ends."""
+    if address is None:
+        return nullcontext()
+    from simulator.sweep.remote.session import shared_session
+
+    return shared_session(address, plugins)
 
 
 def planner_for(address: str | None, plugins: Sequence[Path]) -> Planner:

@@ -3,34 +3,32 @@
 from __future__ import annotations
 
 import json
-import logging
 import sys
-from collections.abc import Callable, Generator, Sequence
-from contextlib import suppress
-from dataclasses import dataclass
-from importlib.util import module_from_spec, spec_from_file_location
+from collections.abc import Generator, Sequence
+from contextlib import closing, suppress
+from dataclasses import dataclass, replace
 from itertools import count
 from pathlib import Path
 from queue import Queue
-from socket import create_connection
 from typing import Any
-from urllib.parse import urlsplit
 from uuid import uuid4
 
-from simulator.diagnostics.errors import BosphorusError, RunFolderError, as_sentence
-from simulator.host.process import owns_process
+from simulator.diagnostics.errors import BosphorusError, RunFolderError
+from simulator.diagnostics.notices import show_warning
 from simulator.recording import Progress, RunFolder
 from simulator.recording.curve_points import CurvePoint
+from simulator.recording.folder import note
 from simulator.recording.lock import FolderBusyError, wait_until_free
+from simulator.results.traces import read_manifest
 from simulator.sweep.environment import Environment
 from simulator.sweep.inputs import stored_result
 from simulator.sweep.job import Job, Outcome, Watcher
-from simulator.sweep.remote.code_archive import CodeArchive, plugin_names, unpack_files
+from simulator.sweep.remote.code_archive import plugin_names, unpack_files
 from simulator.sweep.remote.job_archive import archive_of
+from simulator.sweep.remote.session import TIMEOUT, Session, connect, use_session
+from simulator.sweep.remote.unsent_files import ADVICE, PluginFolders
 from simulator.sweep.supervisor import ATTEMPTS
 
-_SCHEMES = ('tcp', 'tls', 'ucx', 'ws', 'wss')
-_TIMEOUT = 20.0  # seconds to wait for the scheduler
 _MAX_TASKS = 20  # per run, in case receiving its input files is what kills the workers
 
 
@@ -44,24 +42,32 @@ def cluster_environment(address: str, plugins: Sequence[Path] = ()) -> Environme
     BosphorusError
         If the scheduler is unreachable or loading fails. The message quotes the worker's error.
     """
-    with _connect(address, _TIMEOUT) as client:
+    with use_session(address, plugins) as session, connect(address) as client:
         if not client.nthreads():
             sys.stderr.write(f'waiting for a worker to join {address} ...\n')
         key = f'bosphorus-{uuid4().hex}'
-        code = tuple(CodeArchive.of(plugins))
-        future = client.submit(_portable_task(), code, None, key, key, key=key)
+        future = session.submit(client, session.code, None, key, key, key=key)
         try:
             result = future.result()
         except Exception as error:  # noqa: BLE001 - a task can raise anything
             result = {'setup_error': _describe(error)}
     if 'setup_error' in result:
-        raise BosphorusError(
-            f'--on {address}: A Dask worker could not load the simulator. Install the '
-            'dependencies of Bosphorus and of your plug-ins on all workers. The worker '
-            f'reported: {result["setup_error"]}'
-        )
+        raise BosphorusError(f'--on {address}: {_explain_loading(result, plugins)}')
     files = dict(zip(map(Path, plugin_names(plugins)), plugins, strict=True))
     return Environment(**result['environment']).renamed(files)
+
+
+def _explain_loading(result: dict[str, Any], plugins: Sequence[Path]) -> str:
+    """Describe why a worker could not load code that loads on this machine."""
+    error = result['setup_error']
+    if plugins and 'home' in result:  # the simulator itself has loaded
+        error = PluginFolders(plugins, result['home']).localize(error)
+        if not result['lacks_module']:
+            return f'A Dask worker could not load a plug-in: {error.removesuffix(".")}. {ADVICE}'
+    return (
+        'A Dask worker could not load the simulator. Install the dependencies of Bosphorus and of '
+        f'your plug-ins on all workers. The worker reported: {error}'
+    )
 
 
 def distribute(
@@ -70,7 +76,7 @@ def distribute(
     *,
     address: str,
     plugins: Sequence[Path] = (),
-    patience: float = _TIMEOUT,
+    patience: float = TIMEOUT,
 ) -> Generator[Outcome, None, None]:
     """Execute *jobs* on a Dask cluster, and yield each outcome after saving its files locally.
 
@@ -94,74 +100,17 @@ def distribute(
     BosphorusError
         If Dask is not installed or the scheduler is unreachable.
     """
-    client = _connect(address, patience)
-    topic = f'bosphorus_{uuid4().hex}'
-    try:
-        tasks = _Tasks(client, plugins, topic)
-        for job in jobs:
-            tasks.submit(_Submission(job))
-        yield from tasks.outcomes(watcher)
-    finally:
-        with suppress(Exception):  # the cluster may be gone
-            client.unsubscribe_topic(topic)
-        client.close()
-
-
-def _check_address(address: str) -> None:
-    """Raise an error if *address* is malformed or does not accept connections.
-
-    Dask itself would keep retrying until its timeout.
-    """
-    url = urlsplit(address if '://' in address else f'tcp://{address}')
-    if url.scheme == 'inproc':  # a cluster inside this process
-        return
-    try:
-        if url.scheme not in _SCHEMES or not url.hostname or not url.port:
-            raise ValueError(
-                'The address must include a port, and its scheme must be one of '
-                f'{", ".join(_SCHEMES)}.'
-            )
-        create_connection((url.hostname, url.port), timeout=5).close()
-    except (OSError, ValueError) as error:
-        raise _unreachable(address, error) from error
-
-
-def _unreachable(address: str, error: Exception) -> BosphorusError:
-    return BosphorusError(
-        f'--on {address}: Cannot connect to a Dask scheduler. {as_sentence(str(error))} '
-        "Pass the scheduler's address, such as tcp://scheduler:8786."
-    )
-
-
-def _connect(address: str, timeout: float) -> Any:
-    _check_address(address)
-    try:
-        from distributed import Client
-    except ImportError as error:
-        raise BosphorusError(
-            f'--on requires Dask ({error}). Install it with `pip install dask distributed`.'
-        ) from error
-    if owns_process():  # the command line reports errors itself
-        logging.getLogger('distributed').setLevel(logging.CRITICAL)
-    try:
-        return Client(address, timeout=timeout, set_as_default=False)
-    except (OSError, ValueError) as error:
-        raise _unreachable(address, error) from error
-
-
-def _portable_task() -> Callable[..., dict[str, Any]]:
-    """Return a copy of `run_task` that Dask pickles by value.
-
-    Dask pickles importable functions by reference, which fails on a scheduler or a worker that
-    lacks Bosphorus. The copy comes from a module that cannot be imported by name.
-    """
-    file = Path(__file__).with_name('remote_task.py')
-    spec = spec_from_file_location('bosphorus_remote_task', file)
-    assert spec is not None and spec.loader is not None  # noqa: S101 - the file ends in .py
-    module = module_from_spec(spec)
-    spec.loader.exec_module(module)
-    task: Callable[..., dict[str, Any]] = module.run_task
-    return task
+    with use_session(address, plugins) as session, closing(connect(address, patience)) as client:
+        topic = f'bosphorus_{uuid4().hex}'
+        tasks = _Tasks(client, session, topic)
+        try:
+            for job in jobs:
+                tasks.submit(_Submission(job))
+            yield from tasks.outcomes(watcher)
+        finally:
+            with suppress(Exception):  # the cluster may be gone
+                tasks.store_finished()
+                client.unsubscribe_topic(topic)
 
 
 @dataclass
@@ -177,10 +126,11 @@ class _Submission:
 class _Tasks:
     """The Dask tasks of the runs that have not ended."""
 
-    def __init__(self, client: Any, plugins: Sequence[Path], topic: str):
-        self._client, self._topic = client, topic
-        self._task = _portable_task()
-        self._archive = tuple(CodeArchive.of(plugins))
+    def __init__(self, client: Any, session: Session, topic: str):
+        self._client = client
+        self._session = session
+        self._topic = topic
+        self._unsent: set[str] = set()  # the files that have had their warning
         self._code: Any = None
         self._numbers = count()
         self._by_key: dict[str, _Submission] = {}
@@ -192,14 +142,14 @@ class _Tasks:
         if self._code is None or self._code.status == 'error':
             # unlike scattered data, a task's result is recomputed if the worker that holds it dies
             key = f'{self._topic}_code-{next(self._numbers)}'
-            self._code = self._client.submit(tuple, self._archive, key=key)
+            self._code = self._client.submit(tuple, self._session.code, key=key)
         # Dask groups keys by the part before the hyphen, and queues a group only if it depends on
         # few tasks. Without queuing, a lost worker counts against many runs that never started.
         key = f'{self._topic}-{next(self._numbers)}'
         arguments = self._code, archive_of(submission.job), key, self._topic
         submission.tasks += 1
-        submission.future = self._client.submit(
-            self._task, *arguments, key=key, retries=ATTEMPTS - 1, pure=False
+        submission.future = self._session.submit(
+            self._client, *arguments, key=key, retries=ATTEMPTS - 1, pure=False
         )
         self._by_key[key] = submission
         submission.future.add_done_callback(lambda done: self._events.put(('done', done)))
@@ -212,18 +162,56 @@ class _Tasks:
             if (submission := self._by_key.get(key)) is None:
                 continue  # a progress event that arrived after the outcome
             if kind == 'done':
-                del self._by_key[key]
                 if _is_blamed_for_waiting(submission):
-                    self.submit(submission)
+                    self.submit(self._by_key.pop(key))
                 else:
-                    yield _store(submission.job, content, max(submission.attempts, 1))
+                    outcome = self._store(submission)
+                    self._by_key.pop(key).future.release()  # only now, in case of an interrupt
+                    yield outcome
             elif 'point' in content:
                 watcher.evaluated(submission.job, CurvePoint(**json.loads(content['point'])))
             elif 'progress' not in content:
                 submission.attempts += 1
                 watcher.started(submission.job, submission.attempts)
             elif submission.attempts:
-                watcher.progressed(submission.job, Progress(**content['progress']))
+                watcher.receive(submission.job, Progress(**content['progress']))
+
+    def store_finished(self) -> None:
+        """Store the runs that had finished, but were not yet fetched, when the sweep stopped."""
+        finished = [item for item in self._by_key.values() if item.future.status == 'finished']
+        for submission in finished:
+            self._store(submission)
+
+    def _store(self, submission: _Submission) -> Outcome:
+        """Fetch and store the result of a Dask task that has ended."""
+        job = submission.job
+        attempts = max(submission.attempts, 1)
+        try:
+            result = submission.future.result()
+        except Exception as error:  # noqa: BLE001 - a task can raise anything
+            return _failure(job, attempts, f'The Dask task failed: {_describe(error)}')
+        sys.stderr.write(result['output'])
+        folders = PluginFolders(self._session.plugins, result['home'])
+        if 'setup_error' in result:
+            cause = folders.explain(result['setup_error'])
+            return _failure(
+                job, attempts, f'The run could not start on {result["worker"]}: {cause}'
+            )
+        outcome = _adopt(job, result, attempts)
+        unsent = folders.unsent(job.folder)
+        if outcome.error:
+            with suppress(RunFolderError):
+                if stored := read_manifest(job.folder).get('error'):
+                    note(job.folder, error=folders.explain(stored, unsent))
+            return replace(outcome, error=folders.explain(outcome.error, unsent))
+        if not self._unsent.issuperset(unsent):
+            self._unsent.update(unsent)
+            show_warning(
+                f'warning: A plug-in looked for {unsent[0]}, which was not sent to the worker, so '
+                f'the results may differ from local ones. {ADVICE}',
+                progress=True,
+            )
+        return outcome
 
 
 def _is_blamed_for_waiting(submission: _Submission) -> bool:
@@ -239,18 +227,8 @@ def _is_blamed_for_waiting(submission: _Submission) -> bool:
     return isinstance(error, KilledWorker) and submission.attempts <= error.allowed_failures
 
 
-def _store(job: Job, future: Any, attempts: int) -> Outcome:
-    """Store the files returned by a finished Dask task, and return the run's outcome."""
-    try:
-        result = future.result()
-    except Exception as error:  # noqa: BLE001 - a task can raise anything
-        return _failure(job, attempts, f'The Dask task failed: {_describe(error)}')
-    future.release()
-    sys.stderr.write(result['output'])
-    if 'setup_error' in result:
-        return _failure(
-            job, attempts, f'The run could not start on {result["worker"]}: {result["setup_error"]}'
-        )
+def _adopt(job: Job, result: dict[str, Any], attempts: int) -> Outcome:
+    """Store the files that a Dask task has returned, and return the run's outcome."""
     while (summary := stored_result(job)) is None:  # another command may execute the same run
         try:
             RunFolder(job.folder).adopt(unpack_files(result['archive']), attempts)

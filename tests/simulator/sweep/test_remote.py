@@ -22,6 +22,7 @@ from simulator.sweep.plan import plan
 from simulator.sweep.remote import distribute
 from simulator.sweep.remote.code_archive import CodeArchive, pack_files, unpack_files
 from simulator.sweep.remote.job_archive import archive_of, job_in
+from tests.dask_cluster import local_cluster
 
 SCENARIO = """\
 name: far
@@ -47,16 +48,7 @@ BOSPHORUS = {'aggregation': {'first': first}}
 
 @pytest.fixture(scope='module')
 def cluster():
-    with distributed.LocalCluster(
-        n_workers=2,
-        threads_per_worker=1,
-        processes=True,
-        host='127.0.0.1',
-        dashboard_address=None,
-        scheduler_kwargs={'dashboard_address': '127.0.0.1:0'},
-        worker_dashboard_address=None,
-        silence_logs=50,
-    ) as cluster:
+    with local_cluster(2) as cluster:
         yield cluster
 
 
@@ -150,14 +142,7 @@ def test_remote_runs_match_local_ones_despite_a_killed_worker(place, cluster, la
 def test_a_lost_worker_fails_only_the_run_that_it_was_executing(place):
     """Dask assigns two runs to the only thread, and is set to tolerate no loss."""
     killed = []
-    with distributed.LocalCluster(
-        n_workers=1,
-        threads_per_worker=1,
-        host='127.0.0.1',
-        dashboard_address=None,
-        scheduler_kwargs={'dashboard_address': '127.0.0.1:0', 'allowed_failures': 0},
-        silence_logs=60,
-    ) as cluster:
+    with local_cluster(1, allowed_failures=0) as cluster:
 
         class Killer(Log):
             def started(self, job, attempt):
