@@ -10,7 +10,7 @@ from tests.papers.harness import UNEVEN, Problem, covers, timed_cluster
 from tests.papers.optimizers import FULL, PLAIN
 from tests.papers.two_layers import TwoLayerProblem, recording_two_layers
 
-NUMBER_BYTES = 8  # of an age, a request or a rejection
+NUMBER_BYTES = 8  # of an age, a priority, a request or a rejection
 APPLY, RECEIVE, REPLY, SEND, READ = range(5)  # events, in their order within one instant
 
 
@@ -96,7 +96,8 @@ def test_adpsgd_matches_its_reference_loop(simulate, setting, transfer):
     assert len(accepted) > problem.n
     assert len(run.points[0]) < len(run.points[5]) / 2
     assert k / 4 <= len(offers) <= k
-    assert {*offers.bytes, *(row.bytes for row in accepted)} == {problem.model_bytes}
+    assert {*offers.bytes} == {problem.model_bytes + NUMBER_BYTES}
+    assert {row.bytes for row in accepted} == {problem.model_bytes}
 
 
 @pytest.mark.parametrize('transfer', [0.2, 0.5])

@@ -305,6 +305,15 @@ def test_replicated_server_metrics_match_their_recomputation(simulate):
     stored.check(server_distance=pdist(steps).max())
 
 
+@recomputes('mean_offer_rejected')
+def test_the_rejected_offers_match_the_replies_without_a_model(simulate):
+    stored = simulate({'gossip': {'protocol': 'pairwise'}}, MINI_BATCHES)
+    replies = stored.table('messages').query('kind == "model" and delivered_ns >= 0')
+    fraction = (replies['bytes'] < MODEL_BYTES).mean()
+    assert 0 < fraction < 1
+    stored.check(mean_offer_rejected=fraction)
+
+
 @recomputes(
     'clients participation_share used_updates late_updates lost_updates failed_rounds '
     'mean_update_used wasted_samples wasted_share bytes_up bytes_down'

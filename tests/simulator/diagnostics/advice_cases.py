@@ -305,6 +305,17 @@ changed(
     {'training': {'gossip': {'timeout': '1 s'}}},
 )
 changed(
+    'oscillation',
+    workers(16)
+    | {
+        'training': {'gossip': {'overlay': 'torus'}},
+        'learning.data': 'digits',
+        'learning.optimizer': {'sgd': {'lr': 0.8}},
+        'stop.rounds': 20,
+    },
+    {'training': {'gossip': {'overlay': 'torus', 'protocol': {'dpsgd': {'overlap': False}}}}},
+)
+changed(
     'split_overlay',
     workers(9)
     | {

@@ -40,6 +40,7 @@ STEPS_AFTER_A_RUN = [
     'cluster.networking.detours.Detours.warn_if_unused',
     'training.adversary.Adversary.warn_of_harmless_defaults',
     'training.diagnosis.after_run.tolerance_warnings',
+    'training.diagnosis.oscillation.Oscillation.before_scoring',
     'training.diagnosis.overbooking.Overbooking.round_counted',
     'training.diagnosis.split_overlay.SplitOverlay.after_scoring',
     'training.diagnosis.split_overlay.SplitOverlay.warnings',

@@ -68,13 +68,13 @@ def test_a_peer_waits_no_longer_than_the_timeout_for_an_answer(tools):
     assert tools.gossip(experiment, 'pairwise', timeout='20 ms').summary['rounds'] == 20
 
 
-def test_a_busy_peer_lets_lower_numbers_wait_and_rejects_higher_ones(tools):
+def test_of_two_crossing_offers_one_is_rejected_and_the_other_waits(tools):
     experiment = tools.make('ring', workers=2, rounds=3 * MAX_BACKLOG)
     run = tools.gossip(experiment, 'pairwise', start='own')
-    # both offer at once: 0 refuses 1 with 8 bytes, then 1 answers 0
+    # both offer at once: one peer rejects with 8 bytes, and then the other answers
     first = run.table('messages').sort_values('sent_ns', kind='stable').head(4)
     assert [*first.kind] == ['offer', 'offer', 'model', 'model']
-    assert [*first.source[2:]] == [0, 1]
+    assert {*first.source[2:]} == {0, 1}
     assert [*first.bytes[2:]] == [8, 4 * run.models.shape[1]]
     np.testing.assert_allclose(run.models, run.starts.mean(axis=0)[None].repeat(2, 0), atol=1e-6)
 
