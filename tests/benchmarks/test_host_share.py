@@ -8,6 +8,7 @@ from pathlib import Path
 import pytest
 
 from simulator.host.threads import core_count
+from tests.benchmarks.known_misses import check_speedup
 
 TARGETS = {  # at 3 million parameters
     'median': {'time': 15, 'up': 0.1, 'down': 1.05, 'peak': 6},
@@ -18,7 +19,6 @@ TARGETS = {  # at 3 million parameters
 }
 IN_BLOCKS = ('median', 'nnm')
 TARGET_SPEEDUP = 1.5  # on two cores
-MIN_SPEEDUP = 1.2  # a third of the median's round is serial, mostly PyTorch's calls
 
 
 @pytest.mark.skipif(not Path('/proc/self/status').exists(), reason='It reads peak memory on Linux')
@@ -31,7 +31,4 @@ def test_the_host_does_not_keep_an_accelerator_waiting(case, torch):
     print(f'\n{case}:', ', '.join(f'{name} {value:.2f}' for name, value in measured.items()))
     assert {name for name, target in TARGETS[case].items() if measured[name] > target} == set()
     if case in IN_BLOCKS and core_count() > 1:
-        speedup = measured['speedup']
-        assert speedup >= MIN_SPEEDUP
-        if speedup < TARGET_SPEEDUP:
-            pytest.xfail(f'The speedup is {speedup:.2f}, and the target {TARGET_SPEEDUP}.')
+        check_speedup(f'host_share_{case}', measured['speedup'], TARGET_SPEEDUP)

@@ -10,6 +10,7 @@ from typing import NamedTuple
 
 import pytest
 
+from tests.benchmarks.known_misses import check_speedup
 from tests.benchmarks.synthetic import CIFAR, characters, images
 from tests.benchmarks.timing import ADAM_LR, LR, LoopTimer, RoundTimer, Runs, time_in_turns
 
@@ -85,21 +86,6 @@ ROWS = {
     'transformer_shipped': transformer_row(1.0, length=24, batch_size=16, num_layers=2),
 }
 
-MEASURED_BELOW_TARGET = {
-    'round_all_reduce': 0.88,
-    'round_parameter_server': 1.02,
-    'round_gossip': 0.74,
-    'transformer_default': 0.87,
-    'transformer_shipped': 0.83,
-    'mlp_200': 1.3,  # these two miss in some runs
-    'mlp_batch_512': 1.0,
-}
-"""Guards against regressions of the rows that miss their targets on an EPYC (Zen 3).
-
-Such a row is an expected failure, unless it falls below `NOISE_MARGIN` times this figure.
-"""
-NOISE_MARGIN = 0.8
-
 
 def mlp_with(**options):
     return {'model': {'mlp': {**MLP['mlp'], **options}}}
@@ -164,10 +150,7 @@ def test_against_the_fastest_peer(benchmark, tmp_path, name):
         f'\n{name}, {parameters:,} parameters: Bosphorus {1e3 * seconds:.3g} ms, {times}; '
         f'{ratio:.2f} x {fastest} (target {row.target})\n'
     )
-    if ratio < row.target and name in MEASURED_BELOW_TARGET:
-        assert ratio >= NOISE_MARGIN * MEASURED_BELOW_TARGET[name], 'The step has become slower.'
-        pytest.xfail(f'The speedup is {ratio:.2f}, and the target {row.target}.')
-    assert ratio >= row.target
+    check_speedup(name, ratio, row.target)
 
 
 @pytest.mark.parametrize('name', MLP_VARIANTS, ids='step_{}'.format)

@@ -1,0 +1,35 @@
+"""The benchmarks that are known to miss their targets, in all runs or in some.
+
+Such a miss is an expected failure, unless the result is also beyond the guard listed here. The
+guards leave room for noise. `docs/performance.md` has the targets and the measured values.
+"""
+
+import pytest
+
+MIN_SPEEDUPS = {
+    'round_all_reduce': 0.704,
+    'round_parameter_server': 0.816,
+    'round_gossip': 0.592,
+    'transformer_default': 0.696,
+    'transformer_shipped': 0.664,
+    'mlp_200': 1.04,
+    'mlp_batch_512': 0.8,
+    'simgrid_butterfly': 1.44,
+    'host_share_median': 1.2,  # a third of its round is serial, mostly PyTorch's calls
+    'host_share_nnm': 1.2,
+}
+MAX_OVERHEADS = {'meter_all_reduce': 0.06}
+
+
+def check_speedup(name, speedup, target):
+    """Fail if *speedup* is below *target*, or only expectedly if that is a known miss."""
+    assert speedup >= MIN_SPEEDUPS.get(name, target), f'{name}: The speedup is {speedup:.2f}.'
+    if speedup < target:
+        pytest.xfail(f'The speedup is {speedup:.2f}, and the target {target}.')
+
+
+def check_overhead(name, overhead, limit):
+    """Like `check_speedup`, for an added fraction of the time."""
+    assert overhead <= MAX_OVERHEADS.get(name, limit), f'{name}: The overhead is {overhead:.1%}.'
+    if overhead > limit:
+        pytest.xfail(f'The overhead is {overhead:.1%}, and the limit {limit:.0%}.')

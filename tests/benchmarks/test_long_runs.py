@@ -1,0 +1,46 @@
+"""The growth of CPU time and memory from 1,000 to 10,000 rounds, of a run and of its report."""
+
+import sys
+from concurrent.futures import ProcessPoolExecutor
+from multiprocessing import get_context
+from pathlib import Path
+from time import process_time
+
+import pytest
+
+from analysis.report import write
+from bosphorus import run
+from tests.benchmarks.small_models import CASES, scenario
+
+ROUNDS = 100, 1_000, 10_000  # the first run only loads the code
+MAX_GROWTH = 13
+MEMORY_NOISE = 10  # MB that the short run can take from what the first one has freed
+
+
+def measure(case, rounds, folder):
+    """Return the CPU seconds of a run and of its report, and this process's peak memory in MB."""
+    start = process_time()
+    results = run(scenario(case, rounds), out=folder, progress=False)
+    simulated = process_time()
+    assert not results.failed
+    write(results.folders, folder / 'report.html')
+    kilobytes = Path('/proc/self/status').read_text().partition('VmHWM:')[2].split()[0]
+    return simulated - start, process_time() - simulated, int(kilobytes) * 1024 / 1e6
+
+
+@pytest.mark.skipif(sys.platform != 'linux', reason='It reads the peak memory from /proc')
+@pytest.mark.parametrize('case', CASES)
+def test_time_and_memory_grow_at_most_linearly_with_the_rounds(case, tmp_path):
+    with ProcessPoolExecutor(1, get_context('spawn')) as process:
+        rows = [process.submit(measure, case, n, tmp_path / str(n)).result() for n in ROUNDS]
+    (_, short_run, long_run), (_, short_report, long_report), peaks = zip(*rows, strict=True)
+    base, short_peak, long_peak = peaks
+    growth = (long_run + long_report) / (short_run + short_report)
+    print(
+        f'\n{case}, 1,000 and 10,000 rounds: run {short_run:.1f} and {long_run:.1f} s, report '
+        f'{short_report:.1f} and {long_report:.1f} s, together {growth:.1f} times as long (at most '
+        f'{MAX_GROWTH}); peak {short_peak:.0f} and {long_peak:.0f} MB, from {base:.0f}'
+    )
+    assert long_run <= MAX_GROWTH * short_run
+    assert long_report <= MAX_GROWTH * short_report
+    assert long_peak - base <= MAX_GROWTH * (short_peak - base + MEMORY_NOISE)
