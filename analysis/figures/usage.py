@@ -120,6 +120,8 @@ def _write_beside(ax: Axes, side: int, y: float, text: str, color: str = MUTED) 
 def _summarize(run: Run, counts: Usage) -> str:
     attacks, received = counts.attacking.sum(), counts.received.sum()
     if attacks and has_unknown_weights(run):
+        if attack_spans(run, 'rounds'):  # the other rounds would dilute a fraction
+            return f'{_format_count(attacks)} attacks received'
         return f'{share(attacks / received)} of inputs are attacks'
     if attacks:
         used = counts.attacking_used.sum()
@@ -155,7 +157,8 @@ def _draw_curve(ax: Axes, run: Run, metric: str, rows: int) -> None:
     if has_diverged(run):
         ax.plot(rounds[-1], heights[-1], 'x', color=INK, clip_on=False)
     else:
-        _write_beside(ax, 1, heights[-1], number(values[-1], 2), INK)
+        final = f'{values[-1]:.2f}' if high == 1 else number(values[-1], 2)
+        _write_beside(ax, 1, heights[-1], final, INK)
     label = ax.yaxis.label
     label.set_y(1 - rows / 2 / (bottom + 0.5))
     ax.annotate(

@@ -153,7 +153,7 @@ def test_of_many_classes_the_worst_are_named(simulate, tmp_path):
     rows = [','.join([*map(str, row), f'kind{k}']) for k, row in enumerate(features)]
     file = tmp_path / 'kinds.csv'
     file.write_text('\n'.join([','.join([*(f'x{k}' for k in range(30)), 'y']), *rows * 40]))
-    results = simulate(learning=LEARNING | {'data': {'table': {'path': str(file), 'target': 'y'}}})
+    results = simulate(learning=LEARNING | {'data': {'csv': {'path': str(file), 'target': 'y'}}})
     every, worst = results.plot(figure='class_accuracy').figure.axes
     assert not every.texts
     assert worst.get_xticklabels()[0].get_text() in ('kind16', 'kind17')
