@@ -17,6 +17,13 @@ _UNIQUE_ROUTES = frozenset({'star', 'tree', 'line', 'complete', 'dumbbell'})
 _WITHOUT_BARRIER = frozenset(
     {'asp', 'ssp', 'fedbuff', 'decoupled_diloco', 'pairwise', 'push', 'pull', 'push_pull'}
 )
+_ROUTES_AVOID_HOSTS = frozenset(
+    {'star', 'gpu_nodes', 'multi_site', 'wide_area', 'latency_matrix', 'phones', 'device_table'}
+)
+# These faults lose no message, or only those of a crashed device.
+_WITHOUT_TCP_BACKOFF = frozenset(
+    {'crash', 'churn', 'day_night', 'node_failures', 'slow_link', 'slow_device', 'other_job'}
+)
 
 
 def lookup(settings: Any, path: str) -> Any:
@@ -81,10 +88,17 @@ def _loses_no_messages(scenario: Settings) -> bool:
 
 
 def _backs_off_as_before(scenario: Settings) -> bool:
-    """Return whether `max_timeout` is unused, or has the default of 2 s that holds without TCP."""
+    """Return whether `max_timeout` is unused, or its default is still 2 s for every message."""
     is_default = lookup(scenario, 'cluster.retransmit.max_timeout') in (None, '2 s')
     has_tcp = selected_name(scenario, 'cluster.transport') == 'tcp'
-    return _loses_no_messages(scenario) or (is_default and not has_tcp)
+    count = len(lookup(scenario, 'cluster.faults') or ())
+    faults = {selected_name(scenario, f'cluster.faults.{index}') for index in range(count)}
+    spares_connections = (
+        faults <= _WITHOUT_TCP_BACKOFF
+        and selected_name(scenario, 'cluster.topology') in _ROUTES_AVOID_HOSTS
+        and _loses_no_messages(without(scenario, 'cluster.faults'))
+    )
+    return _loses_no_messages(scenario) or (is_default and (spares_connections or not has_tcp))
 
 
 def _measures_default_peers(scenario: Settings) -> bool:

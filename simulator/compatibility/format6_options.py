@@ -17,4 +17,6 @@ from typing import Any
 
 __all__ = ['OLD_BEHAVIOR']
 
-OLD_BEHAVIOR: dict[str, Any] = {}
+OLD_BEHAVIOR: dict[str, Any] = {
+    'cluster.retransmit.max_timeout': '2 s',
+}
