@@ -254,6 +254,14 @@ def rendezvous(drawn):
     return None if is_refused else {'cluster.messaging': 'rendezvous'}
 
 
+@option(0.7)
+def gloo_buckets(drawn):
+    if 'rendezvous' not in drawn.options or drawn.training not in ('all_reduce', 'ddp'):
+        return None
+    key, value = ('bucket_cap_mb', 1e-5) if drawn.training == 'ddp' else ('buckets', 4)
+    return {f'training.{drawn.training}.{key}': value, 'learning.model': {'mlp': {'hidden': [8]}}}
+
+
 @option()
 def slow_step(drawn):
     if drawn.training not in DATA_PARALLEL:

@@ -172,7 +172,14 @@ def step_time(drawn, device):
 def a_step_gets_the_device_time_that_it_needs(seen):
     if seen.drawn.training not in DATA_PARALLEL:  # only these have a given `step_time`
         return
-    for span in seen.spans[seen.spans.activity == 'compute'].itertuples():
+    steps = seen.spans[seen.spans.activity == 'compute']
+    if 'gloo_buckets' in seen.drawn.options:  # a step has one span per bucket, without gaps
+        parts = steps.sort_values(['device', 'start', 'end'])
+        is_first = parts.start != parts.groupby(['device', 'step']).end.shift()
+        steps = parts.groupby(is_first.cumsum()).agg(
+            {'device': 'min', 'start': 'min', 'end': 'max'}
+        )
+    for span in steps.itertuples():
         needed = step_time(seen.drawn, span.device)
         interval = [span.device], span.start, span.end, PAUSES, 'slow_device'
         if not is_after_a_crash(seen, span):
