@@ -16,7 +16,7 @@ def validation():
 
 
 def test_manual_has_the_current_collectives_table(validation):
-    assert validation[1] in (HERE.parents[1] / 'docs' / 'validation.md').read_text('utf-8')
+    assert validation[1] in (HERE / 'README.md').read_text('utf-8')
 
 
 def test_large_collectives_are_within_4_percent(validation):

@@ -40,12 +40,14 @@ def test_the_range_of_a_preset_contains_four_of_five_steps(rows):
 
 def test_the_manual_has_the_current_errors(rows):
     manual = (Path(__file__).parents[2] / 'docs' / 'validation.md').read_text('utf-8')
-    assert single_gpu.table(rows, 'model') in manual
-    assert single_gpu.summary(rows) in manual
+    assert single_gpu.table(rows, 'model') in Path(__file__).with_name('README.md').read_text(
+        'utf-8'
+    )
+    assert single_gpu.summary(single_gpu.without_gpt(rows)) in manual
 
 
 def test_runs_state_the_error_of_the_formula(rows):
-    errors = 100 * rows['error'][~rows['model'].str.startswith('gpt')]
+    errors = 100 * single_gpu.without_gpt(rows)['error']
     stated = [int(number) for number in re.findall(r'(\d+) %', FORMULA_ERROR)]
     assert stated[:2] == errors.quantile([0.5, 0.9]).round().tolist()
 

@@ -51,7 +51,7 @@ def test_all_measurements_are_predicted_as_the_manual_says():
     assert modeled['error'].abs().max() <= 0.2
     agrees = training.ranked_pairs(modeled)
     assert sum(agrees.values()) >= 0.95 * len(agrees)
-    page = Path(__file__).parents[2] / 'docs' / 'validation.md'
+    page = Path(__file__).with_name('README.md')
     assert training.table(rows) in page.read_text('utf-8')
 
 

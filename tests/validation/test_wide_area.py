@@ -25,5 +25,5 @@ def test_every_published_cloud_rate_is_within_10_percent():
 
 @pytest.mark.slow
 def test_manual_has_the_current_wide_area_table():
-    manual = Path(__file__).parents[2] / 'docs' / 'validation.md'
+    manual = Path(__file__).with_name('README.md')
     assert wide_area.table() in manual.read_text('utf-8')
