@@ -40,9 +40,19 @@ class MetricProperties(Properties):
 
 
 @dataclass(frozen=True, kw_only=True)
-class ClassMeasureProperties(MetricProperties):
-    """Marks a built-in measure of the confusion matrix, which every summary has."""
+class ScoreProperties(MetricProperties):
+    """Marks a built-in test score, which `METRICS` describes.
 
+    Attributes
+    ----------
+    lacks : callable
+        ``(data)``: returns what the score requires and the dataset lacks, or ''.
+    is_fraction : bool
+        Whether the score is between 0 and 1.
+    """
+
+    lacks: Callable[..., str]
+    is_fraction: bool = True
     best: Literal['lowest', 'highest'] = 'highest'
     data: Literal['training_set', 'test_set'] = 'test_set'
 
@@ -73,6 +83,8 @@ RUN_METRICS = Catalogue(
         'balanced_accuracy': f'{_BUILTIN}:balanced_accuracy',
         'macro_f1': f'{_BUILTIN}:macro_f1',
         'worst_class_accuracy': f'{_BUILTIN}:worst_class_accuracy',
+        'roc_auc': f'{_BUILTIN}:roc_auc',
+        'rmse': f'{_BUILTIN}:rmse',
         'train_set_loss': f'{_BUILTIN}:train_set_loss',
         'gradient_norms': f'{_BUILTIN}:gradient_norms',
         'dead_units': f'{_BUILTIN}:dead_units',

@@ -8,7 +8,7 @@ from pathlib import Path
 from typing import Any
 
 from simulator.recording.files import write_spreadsheet
-from simulator.results.measures import CLIENT_COSTS, DATA_COLUMNS, data_columns
+from simulator.results.measures import CLIENT_COSTS, DATA_COLUMNS, OUTPUT_SCORES, data_columns
 from simulator.results.spreadsheet import csv_text
 from simulator.results.traces import SUMMARY
 from simulator.sweep.job import Outcome
@@ -46,7 +46,9 @@ def _row(outcome: Outcome) -> dict[str, Any]:
             row |= {f'predicted.{name}': cell for name, cell in (value or {}).items()}
         else:
             row[key] = value
-    row |= {key: summary[key] for key in (*PLAN_KEYS, *CLIENT_KEYS) if key in summary}
+    row |= {
+        key: summary[key] for key in (*PLAN_KEYS, *CLIENT_KEYS, *OUTPUT_SCORES) if key in summary
+    }
     row |= data_columns(row, summary.get('scopes') or {})
     return {name: _cell(value) for name, value in row.items()}
 

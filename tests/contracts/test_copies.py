@@ -55,6 +55,8 @@ SITUATIONS = {
     'topologies': [{'training': 'all_reduce', 'cluster': {'device': 'H100'}}],
     'optimizers': [{'training': 'fednova'}],
     'metrics': [
+        {'learning': {'data': 'breast_cancer'}},
+        {'learning': {'data': 'diabetes'}},
         {'learning': {'model': {'mlp': {'hidden': [8]}}}},
         {'learning': {'data': {'text': SHORT_TEXT}, 'model': 'ngram'}},
     ],

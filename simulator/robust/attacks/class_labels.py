@@ -61,7 +61,9 @@ def with_positions(attack: Choice, labels: Sequence[str]) -> Choice:
 def ambiguous_positions(attack: Choice, labels: Sequence[str]) -> Iterator[str]:
     """Yield a warning for each position that is also the label of another class."""
     for name, value in class_options(attack).items():
-        if isinstance(value, int) and str(value) in labels and labels[value] != str(value):
+        if isinstance(value, str) or value >= len(labels):
+            continue
+        if str(value) in labels and labels[value] != str(value):
             yield (
                 f'{attack.name}: `{name}: {value}` is a position counted from 0, so it selects the '
                 f"label {labels[value]!r}. Write `{name}: '{value}'` for the label {value}, or "

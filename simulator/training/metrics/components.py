@@ -4,9 +4,16 @@ from __future__ import annotations
 
 import numpy as np
 
+from simulator.learning.confusion import missing_requirement
 from simulator.learning.objective import Weighting
+from simulator.learning.output_scores import (
+    mean_roc_auc,
+    missing_for_rmse,
+    missing_for_roc_auc,
+    root_mean_square_error,
+)
 from simulator.learning.probe import check_grams, check_hidden
-from simulator.registry.metrics import ClassMeasureProperties, ProbeProperties
+from simulator.registry.metrics import ProbeProperties, ScoreProperties
 from simulator.training.metrics.view import RunView, measure_classes, probe_model
 
 
@@ -35,22 +42,40 @@ def squared_gradient_norm(view: RunView, *, weighting: Weighting = 'samples') ->
     return float(np.sum(view.gradient(view.model, weighting=weighting) ** 2))
 
 
-@ClassMeasureProperties()
+@ScoreProperties(lacks=missing_requirement)
 def balanced_accuracy(view: RunView) -> float:
     """Measure the mean of the accuracies per class, over the classes in the test data."""
     return measure_classes(view)['balanced_accuracy']
 
 
-@ClassMeasureProperties()
+@ScoreProperties(lacks=missing_requirement)
 def macro_f1(view: RunView) -> float:
     """Measure the mean of the F1 scores per class, over the classes in the test data."""
     return measure_classes(view)['macro_f1']
 
 
-@ClassMeasureProperties()
+@ScoreProperties(lacks=missing_requirement)
 def worst_class_accuracy(view: RunView) -> float:
     """Measure the lowest accuracy of a class in the test data."""
     return measure_classes(view)['worst_class_accuracy']
+
+
+@ScoreProperties(lacks=missing_for_roc_auc)
+def roc_auc(view: RunView) -> float:
+    """Measure the area under the ROC curve on the test data, for two classes.
+
+    It is 0.5 for guessing, however rare a class is. With several models, it is their mean.
+    """
+    return mean_roc_auc(view.test_outputs())
+
+
+@ScoreProperties(lacks=missing_for_rmse, best='lowest', is_fraction=False)
+def rmse(view: RunView) -> float:
+    """Measure the root-mean-square error on the test data, in the targets' own units.
+
+    The mean is over all samples, targets and tested models.
+    """
+    return root_mean_square_error(view.test_outputs())
 
 
 @ProbeProperties()

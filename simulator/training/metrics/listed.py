@@ -7,7 +7,7 @@ from functools import partial
 
 from simulator.diagnostics.notices import warn
 from simulator.learning.objective import Weighting
-from simulator.registry.metrics import ClassMeasureProperties, ProbeProperties
+from simulator.registry.metrics import ProbeProperties, ScoreProperties
 from simulator.signatures import Choice
 from simulator.signatures.guard import warn_on_failure
 from simulator.training.metrics.view import ObservedRun, RunView, reads_of
@@ -29,7 +29,7 @@ class ListedMetrics(Monitor):
         self._weightings: dict[str, Weighting] = {}  # of the metrics that read one objective
         for metric in scalars:
             properties = metric.properties
-            if not isinstance(properties, ClassMeasureProperties):  # those are in `METRICS`
+            if not isinstance(properties, ScoreProperties):  # those are in `METRICS`
                 evaluations.declare(metric.name, best=properties.best, data=properties.data)
         if scalars:
             evaluations.decisions = run.decisions
@@ -63,6 +63,9 @@ class ListedMetrics(Monitor):
             view = RunView(self._run, models, tested if metric.name in on_test_set else ())
             value, weightings, has_models = self._board.observe(partial(_measure, metric, view))
             self._evaluations.record(metric.name, value)
+            if isinstance(metric.properties, ScoreProperties):
+                scopes = self._evaluations.latest.scopes
+                scopes[metric.name] = scopes['test_loss']
             if weightings:
                 self._describe_objective(metric.name, weightings)
                 if not has_models:

@@ -285,6 +285,24 @@ def test_class_measures_match_scikit_learn(simulate):
     stored.check(**class_scores(labels, logits(stored.model, inputs).argmax(axis=1)))
 
 
+@recomputes('roc_auc rmse')
+def test_scores_of_outputs_match_scikit_learn(simulate):
+    from sklearn.datasets import load_diabetes
+    from sklearn.metrics import roc_auc_score, root_mean_squared_error
+
+    binary = {'learning.data': 'breast_cancer', 'evaluate.also': ['roc_auc']}
+    stored = simulate('parameter_server', MINI_BATCHES, binary)
+    inputs, labels = stored.learning.data.test
+    outputs = inputs @ stored.model[:-2].reshape(-1, 2)
+    stored.check(roc_auc=roc_auc_score(labels, outputs[:, 1] - outputs[:, 0]))
+    regression = {'learning.data': 'diabetes', 'learning.partition': 'iid'}
+    stored = simulate('parameter_server', MINI_BATCHES, regression)
+    targets = load_diabetes().target
+    train = np.delete(targets, slice(4, None, 5))
+    outputs = stored.learning.data.test.inputs @ stored.model[:-1] + stored.model[-1]
+    stored.check(rmse=root_mean_squared_error(targets[4::5], train.mean() + train.std() * outputs))
+
+
 @recomputes('server_distance byzantine_in_quorums')
 def test_replicated_server_metrics_match_their_recomputation(simulate):
     cluster = {'cluster.topology.star.servers': 3, 'cluster.stragglers': 'exponential'}

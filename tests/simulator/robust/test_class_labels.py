@@ -41,9 +41,7 @@ def test_a_string_names_a_label(run, labels):
     assert 'position' not in str([named.get('warnings'), numbered.get('warnings')])
 
 
-@pytest.mark.parametrize(
-    'attack', ['backdoor', 'model_replacement', 'neurotoxin', 'distributed_backdoor']
-)
+@pytest.mark.parametrize('attack', ['backdoor', 'model_replacement', 'neurotoxin', 'dba'])
 def test_a_number_stays_a_position_and_warns_if_it_is_another_label(run, attack):
     numbered = run([1, 2, 3], attack, target=1)
     assert "selects the label '2'" in ' '.join(numbered['warnings'])

@@ -7,9 +7,8 @@ from typing import Any
 
 from simulator.diagnostics.errors import DataError
 from simulator.learning import Dataset, Model
-from simulator.learning.confusion import missing_requirement
 from simulator.learning.torch_backend.modules.detection import metric_directions
-from simulator.registry.metrics import ClassMeasureProperties, ProbeProperties, rankable_metrics
+from simulator.registry.metrics import ProbeProperties, ScoreProperties, rankable_metrics
 from simulator.results.measures import AVERAGE_MODEL_SCORES
 from simulator.results.metric_names import RESERVED_METRICS
 from simulator.results.traces import SUMMARY
@@ -37,7 +36,7 @@ def check_metrics(scenario: Scenario, model: Model, data: Dataset) -> Iterator[V
                     properties.check_model(model, data)
             except DataError as error:
                 yield Violation(place, str(error))
-        elif isinstance(properties, ClassMeasureProperties) and (lack := missing_requirement(data)):
+        elif isinstance(properties, ScoreProperties) and (lack := properties.lacks(data)):
             yield Violation(place, f'`{name}` requires {lack}. Remove it from `evaluate.also`.')
         elif name in _RESERVED or name in of_trainable:
             owner = "a metric of the model's `Trainable`" if name in of_trainable else 'built in'
@@ -51,7 +50,9 @@ def check_metrics(scenario: Scenario, model: Model, data: Dataset) -> Iterator[V
     names = [*of_trainable, *evaluate.metrics]
     fractions = ['average_model_accuracy']
     fractions += [
-        item.name for item in evaluate.also if isinstance(item.properties, ClassMeasureProperties)
+        item.name
+        for item in evaluate.also
+        if isinstance(item.properties, ScoreProperties) and item.properties.is_fraction
     ]
     yield from _check_target(('evaluate', 'target'), evaluate.target, names, fractions)
     yield from _check_target(('stop', 'metric'), scenario.stop.metric, names, fractions)
