@@ -20,11 +20,12 @@ MOMENTUM = {'sgd': {'lr': 0.3, 'momentum': 0.9}}
 
 @pytest.fixture
 def run(tmp_path):
-    def run(training, servers=1, **sgd):
+    def run(training, servers=1, cluster=(), **sgd):
         scenario = {
             'seed': 1,
             'stop': {'rounds': ROUNDS},
-            'cluster': {'topology': {'star': {'workers': CLIENTS, 'servers': servers}}},
+            'cluster': {'topology': {'star': {'workers': CLIENTS, 'servers': servers}}}
+            | dict(cluster),
             'learning': {
                 'data': 'digits',
                 'partition': {'dirichlet': {'alpha': 0.5}},
@@ -302,6 +303,93 @@ def test_the_momentum_of_an_asynchronous_server_equals_the_server_optimizer(run)
     assert_same_model(run({mine: {'by_hand': True}}), expected)
 
 
+def delayed(correct, sends_models=False, extra_steps=0):
+    """Return delayed averaging, which corrects a model by the updates of two rounds ago."""
+
+    @algorithm
+    def mine(node):
+        history = []
+        for _ in node.rounds():
+            start = node.model
+            node.model = yield node.train(start, 2 + extra_steps * node.id)
+            own = node.model if sends_models else node.model - start
+            messages = yield node.all_gather(vector=own)
+            peer = messages[node.id - 1].vector
+            history.append((own, (yield node.all_reduce(own)), peer))
+            if len(history) > 2:
+                node.model = correct(node.model, start, *history.pop(0))
+
+    return mine
+
+
+def weights_only(correct):
+    """Return *correct* as in a PyTorch loop over `parameters()`, which leaves buffers alone."""
+    return lambda w, *vectors: w.put(slice(None), correct(w, *vectors).value)
+
+
+LATE_CORRECTIONS = {
+    'difference': lambda w, x, own, mean, peer: w + (mean - own),
+    'reversed': lambda w, x, own, mean, peer: w - (own - mean),
+    'damped': lambda w, x, own, mean, peer: w + 0.5 * (mean - own),
+    'one peer': lambda w, x, own, mean, peer: w + (peer - own) / 2,
+    'two terms': lambda w, x, own, mean, peer: w + mean - own,
+    'own first': lambda w, x, own, mean, peer: w - own + mean,
+    'in the change': lambda w, x, own, mean, peer: x + (w - x - own + mean),
+}
+
+
+@pytest.mark.parametrize(('sends_models', 'extra_steps'), [(False, 0), (True, 0), (False, 4)])
+@pytest.mark.parametrize('name', LATE_CORRECTIONS)
+def test_a_late_correction_keeps_the_newer_statistics(run, name, sends_models, extra_steps):
+    correct = LATE_CORRECTIONS[name]
+    actual = run(delayed(correct, sends_models, extra_steps), 0)
+    assert_same_model(actual, run(delayed(weights_only(correct), sends_models, extra_steps), 0))
+    assert 'detached_statistics' not in actual.get('warning_kinds', ())
+
+
+def test_an_older_update_of_a_peer_warns_with_advice_that_keeps_the_statistics(run):
+    def add(w, x, own, mean, peer):
+        return w + peer
+
+    assert 'with_statistics(None)' in str(run(delayed(add), 0)['warnings'])
+    advised = run(delayed(lambda w, x, own, mean, peer: w + peer.with_statistics(None)), 0)
+    assert 'detached_statistics' not in advised.get('warning_kinds', ())
+    assert_same_model(advised, run(delayed(weights_only(add)), 0))
+
+
+COMPENSATIONS = {
+    'DC-ASGD': lambda g, w, old, first: g + 0.5 * g * g * (w - old),
+    'difference first': lambda g, w, old, first: (w - old) * g * g * 0.5 + g,
+    'array': lambda g, w, old, first: g + (w - old) * g.value**2,
+    'linear': lambda g, w, old, first: g + 0.5 * (w - old),
+    'proximal': lambda g, w, old, first: g + 0.5 * (old - first),
+}
+
+
+@pytest.mark.parametrize('name', COMPENSATIONS)
+def test_a_compensated_stale_gradient_takes_one_step_of_the_running_average(run, name):
+    def worker(node):
+        while node.running:
+            task = yield node.receive('model')
+            node.reply(task, gradient=(yield node.gradient(task.model)))
+
+    @algorithm(worker=worker, asynchronous=True)
+    def mine(node, *, in_numpy: bool = False):
+        sent = dict.fromkeys(node.workers, node.model)
+        node.assign(node.workers, model=node.model)
+        while node.running:
+            message = yield node.receive('gradient')
+            g = message.gradient
+            step = COMPENSATIONS[name](g, node.model, sent[message.source], node.initial)
+            node.model -= LR * (g.put(slice(None), step.value) if in_numpy else step)
+            node.updated()
+            sent[message.source] = node.model
+            node.assign(message.source, model=node.model)
+
+    cluster = {'device': {'step_time': '10 ms'}, 'stragglers': 'exponential'}
+    assert_same_model(run(mine, 1, cluster), run({mine: {'in_numpy': True}}, 1, cluster))
+
+
 def test_both_ways_to_write_a_running_mean_of_models_agree(run):
     @algorithm
     def mine(node, *, by_difference: bool = False):
@@ -353,6 +441,40 @@ def test_a_slice_pays_for_the_statistics_of_its_layers(run, part, numbers):
 
     assert run(averaging(client))['bytes_up'] == pytest.approx(ROUNDS * CLIENTS * 4 * numbers)
     assert run(reducing, 0)['bytes'] == pytest.approx(ROUNDS * 2 * (CLIENTS - 1) * 4 * numbers)
+
+
+def test_the_advice_for_a_shared_mask_sends_its_entries_and_the_statistics(run):
+    k = 30
+
+    def reducing(select):
+        @algorithm
+        def mine(node):
+            for _ in node.rounds():
+                gradient = yield node.gradient(node.model)
+                mask = node.common_rng('mask').permutation(len(gradient)) < k
+                mean = yield node.all_reduce(select(gradient, mask))
+                node.apply((0 * gradient).put(mask, mean) if len(mean) == k else mean)
+
+        return mine
+
+    with pytest.raises(bosphorus.BosphorusError) as error:
+        run(reducing(lambda vector, mask: vector[mask]), 0)
+    assert '`vector[:k].put(slice(None), vector.value[mask])`' in str(error.value)
+    advised = run(reducing(lambda vector, mask: vector[:k].put(slice(None), vector.value[mask])), 0)
+    assert_same_model(advised, run(reducing(lambda vector, mask: vector * mask), 0))
+    assert advised['bytes'] == pytest.approx(ROUNDS * 2 * (CLIENTS - 1) * 4 * (k + 2 * UNITS))
+
+
+def test_layers_that_are_filled_one_by_one_pay_for_the_statistics_once(run):
+    @algorithm
+    def mine(node):
+        for _ in node.rounds():
+            gradient = yield node.gradient(node.model)
+            for part in node.layers.values():
+                signs = gradient[part].put(slice(None), np.sign(gradient.value[part]))
+                node.apply((yield node.all_reduce(signs)))
+
+    assert run(mine, 0)['bytes'] == pytest.approx(run('all_reduce', 0)['bytes'])
 
 
 @pytest.mark.parametrize('part', [slice(None), slice(BODY, None)])

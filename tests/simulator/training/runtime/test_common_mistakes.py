@@ -1,5 +1,7 @@
 """Plausible code in a custom method does what its author meant, or the run says why not."""
 
+import json
+
 import networkx as nx
 import numpy as np
 import pytest
@@ -34,10 +36,6 @@ def inspecting(function):
         lambda v: v**2,
         lambda v: v > 0,
         lambda v: v.sum(),
-        lambda v: np.sum(v != 0),
-        lambda v: (v == v * 2).mean(),
-        lambda v: v.value * (v != 0),
-        lambda v: np.count_nonzero(v.value == v),
     ],
 )
 def test_an_array_operation_on_a_vector_points_to_its_value(simulate, mistake):
@@ -45,43 +43,15 @@ def test_an_array_operation_on_a_vector_points_to_its_value(simulate, mistake):
         simulate(inspecting(mistake))
 
 
-@pytest.mark.parametrize('mistake', [lambda v: sum([v != 0, v != 0]), lambda v: v * (v != 0)])
-def test_arithmetic_with_a_comparison_warns(simulate, mistake):
-    assert 'one truth value' in str(simulate(inspecting(mistake)).warnings)
-
-
-@pytest.mark.parametrize('reduce', [np.any, np.all])
-def test_any_and_all_of_a_comparison_give_its_truth_value_and_warn(simulate, reduce):
+@pytest.mark.parametrize('other', [0, 0.5, np.float32(0), np.True_, np.zeros(3)], ids=repr)
+def test_a_comparison_with_a_number_or_array_is_a_bool_and_warns_once(simulate, other):
     def compare(v):
-        assert reduce(v != 0)
-        assert not reduce(v == 0)
+        results = [v == other, other == v, v != other, other != v]
+        assert json.dumps(results) == '[false, false, true, true]'
 
-    assert 'one truth value' in str(simulate(inspecting(compare)).warnings)
-
-
-def test_testing_a_comparison_with_is_warns(simulate):
-    [warning] = simulate(inspecting(lambda v: (v != 0) is True)).warnings
-    assert '`bool(...)`' in warning
-    assert not simulate(inspecting(lambda v: bool(v != 0) is True)).warnings
-
-
-def test_a_search_in_a_list_does_not_hide_an_unread_comparison(simulate):
-    result = simulate(inspecting(lambda v: v in [v * 2] * 20 or (v != 0) is True))
-    assert 'never read' in str(result.warnings)
-
-
-def test_a_run_that_stops_before_a_comparison_is_read_does_not_warn(simulate):
-    @algorithm
-    def program(node):
-        momentum = 0
-        for _ in node.rounds():
-            is_first = momentum == 0
-            yield node.sleep(1)
-            gradient = yield node.all_reduce((yield node.gradient(node.model)))
-            momentum = gradient if is_first else 0.9 * momentum + gradient
-            node.apply(momentum)
-
-    assert not simulate(program, stop={'time': '6.5 s'}).warnings
+    [warning] = simulate(inspecting(compare)).warnings
+    assert '`vector.value == 0`' in warning
+    assert '`momentum is None`' in warning
 
 
 def test_a_comparison_can_be_sent_reported_and_sorted_like_a_bool(simulate):
@@ -94,7 +64,7 @@ def test_a_comparison_can_be_sent_reported_and_sorted_like_a_bool(simulate):
             momentum = 0.9 * momentum + (yield node.all_reduce((yield node.gradient(node.model))))
             node.report('has_momentum', momentum != 0)
             node.metric('is_zero', momentum == 0)
-            assert max([node.model, momentum], key=momentum.__eq__) is momentum
+            assert max([node.model, momentum], key=lambda v: v == momentum) is momentum
             assert f'{momentum != 0:d}' == '1'
             node.apply(momentum)
 
@@ -102,11 +72,11 @@ def test_a_comparison_can_be_sent_reported_and_sorted_like_a_bool(simulate):
     assert (summary['has_momentum'], summary['mean_is_zero']) == (1, 0)
 
 
-def test_a_comparison_still_tests_identity(simulate):
+def test_two_vectors_compare_silently_by_identity(simulate):
     def compare(v):
-        assert v != 0
-        assert [0, None, v * 1, v].index(v) == 3
-        assert v not in [0.0, v * 1]
+        assert (v != v * 1) is True
+        assert [None, v * 1, v].index(v) == 2
+        assert (v.value == 0).shape == (len(v),)
         assert {v: 1}[v]
         assert '.value' in str(v)
         np.testing.assert_array_equal((v.value - np.float32(2) * v).value, -v.value)
