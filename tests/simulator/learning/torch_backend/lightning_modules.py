@@ -208,33 +208,3 @@ class KeepingTheBest(Classifier):
         self.lowest(loss)
         self.losses.append(float(loss))
         self.log_dict({'in_metric': self.lowest.compute(), 'in_list': min(self.losses)})
-
-
-class NamedLoss(lightning.LightningModule):
-    def __init__(self, net, names):
-        super().__init__()
-        self.net = net
-        self.names = names
-
-    def forward(self, inputs):
-        return self.net(inputs)
-
-    def training_step(self, batch, batch_idx):
-        return getattr(nn.functional, self.names[0])(self(batch[0]), batch[1])
-
-
-class NamedValidationLoss(NamedLoss):
-    def validation_step(self, batch, batch_idx):
-        logits = self(batch[0])
-        self.log('largest', logits.max())
-        self.log('val_loss', getattr(nn.functional, self.names[1])(logits, batch[1]).item())
-
-
-class LoggedLoss(NamedLoss):
-    def __init__(self, net, formula):
-        super().__init__(net, ['cross_entropy'])
-        self.formula = formula
-
-    def validation_step(self, batch, batch_idx):
-        loss = cross_entropy(self(batch[0]), batch[1])
-        self.log('val_loss', self.formula(self, loss, batch[1]))
