@@ -63,3 +63,23 @@ def test_table_against_pandas(tmp_path, kind):
         f'with hashing, encoding, splitting and standardizing {preparing / reference:.2f}x'
     )
     assert len(set(rows)) == 1
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize(('files', 'rows'), [(30, 200), (300, 200), (3, 30_000), (3, 300_000)])
+def test_site_files_against_pandas(tmp_path, files, rows):
+    rng = np.random.default_rng(0)
+    frame = pd.DataFrame(rng.normal(size=(rows, 5)).round(4)).add_prefix('x')
+    text = frame.assign(label=rng.choice(['ill', 'well'], rows)).to_csv(index=False)
+    for site in range(files):
+        (tmp_path / f'site{site}.csv').write_text(text)
+
+    def dataset():
+        data = DATA['csv'](path=str(tmp_path / '*.csv'), target='label')
+        assert len(data.train.inputs) + len(data.test.inputs) == files * rows
+
+    def peer():
+        pd.concat(map(pd.read_csv, tmp_path.iterdir()))
+
+    own, reference = np.min([[cpu_seconds(dataset), cpu_seconds(peer)] for _ in range(2)], axis=0)
+    print(f'\n{files} files of {rows:,} rows: {own:.2f} s, {own / reference:.1f}x pandas')
