@@ -54,6 +54,8 @@ CLOSED_FORMS = {
     'steady': (benchmark(job()), 2),
     'three jobs': (benchmark(job(), job(), job()), 4),
     'same hosts': (benchmark(job('0..3'), topology=STAR), 3),
+    # Each link carries 2 (n - 1) / n of both vectors.
+    'one ring of four': (benchmark(job('0..3', '40 MB', until='1 ms'), topology=STAR), 1.5 * 1.4),
     'until': (benchmark(job(size='10 MB', until='0.5 s')), 1.3),
     'small iterations': (benchmark(job(size='100 kB')), 2),
     'switches sum': (

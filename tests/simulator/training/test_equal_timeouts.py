@@ -18,7 +18,7 @@ def server(timeout, **options):
 
 @pytest.fixture
 def run(tmp_path):
-    def run(training, **cluster):
+    def run(training, table=None, **cluster):
         scenario = {
             'stop': {'rounds': ROUNDS},
             'evaluate': {'every': f'{ROUNDS} rounds'},
@@ -30,7 +30,8 @@ def run(tmp_path):
             'learning': {'data': 'digits', 'model': 'linear', 'optimizer': 'sgd'},
             'training': training,
         }
-        return bosphorus.run(scenario, out=tmp_path, progress=False).runs[0].summary
+        [result] = bosphorus.run(scenario, out=tmp_path, progress=False).runs
+        return result.table(table) if table else result.summary
 
     return run
 
@@ -88,6 +89,13 @@ def test_shards_stay_in_step_whenever_a_worker_returns(run):
         outage = {'crash': {'devices': 3, 'at': '5 ms', 'until': f'{until} ms'}}
         seconds = run(server('200 ms'), link=link, faults=[outage])['simulated_seconds']
         assert seconds < 0.2 + 1.15 * plain  # the timeout, and up to three more rounds
+
+
+@pytest.mark.parametrize('training', [server('30 ms'), {'gossip': {'timeout': '30 ms'}}])
+def test_a_silent_worker_is_probed_three_times(run, training):
+    messages = run(training, 'messages', faults=[{'partition': {'nodes': [3], 'at': '25 ms'}}])
+    probes = messages.query('kind == "probe" and target == 3')
+    assert set(probes.groupby('source')['message'].nunique()) == {3}
 
 
 def test_a_server_sends_no_probe_if_no_worker_is_late(run):

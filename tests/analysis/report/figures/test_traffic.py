@@ -16,6 +16,7 @@ from analysis.figures.labels import Labels
 from analysis.figures.overlay import ACCURACY_COLORS
 from analysis.figures.rates import FAULT_COLOR, OTHER_JOB_COLOR
 from analysis.figures.style import ACTIVITY_COLOURS
+from analysis.metrics.rates import fullest_link
 from analysis.reading.load import load
 from analysis.report.figures.details import details, requested_figure
 from analysis.report.notebook import NAMED_FIGURES
@@ -357,3 +358,11 @@ def test_the_export_numbers_the_links_if_their_table_is_missing(tmp_path):
     [run] = simulate(tmp_path, record={'links': False}, stop={'rounds': 2}).runs
     assert not exported_rates(run, tmp_path / 'trace.json')
     assert '"link 0"' in (tmp_path / 'trace.json').read_text()
+
+
+@pytest.mark.parametrize('ends', [('1', '5'), ('5', '1')])
+def test_the_fullest_link_is_shown_with_its_opposite_direction(tmp_path, ends):
+    slow = {'slow_link': {'links': '>'.join(ends), 'factor': 20, 'at': '0 s'}}
+    [run] = simulate(tmp_path, {'faults': [slow]}).runs
+    links = run.table('links').set_index('link')[['source', 'target']].astype(str)
+    assert [tuple(links.loc[link.id]) for link in fullest_link(run)] == [ends, ends[::-1]]
