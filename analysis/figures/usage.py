@@ -13,7 +13,7 @@ from analysis.figures.cells import bare_axes, tint
 from analysis.figures.events import ATTACK_COLOR, ATTACK_OPACITY, attack_spans
 from analysis.figures.style import ACTIVITY_COLOURS, INK, MUTED, RULE, USE_COLOURS, measure
 from analysis.metrics.curves import curve_before_divergence, curve_points, has_diverged
-from analysis.metrics.robustness import aggregation
+from analysis.metrics.robustness import has_robust_rule
 from analysis.metrics.usage import Floats, Usage, reports_selection, usage
 from analysis.reading.load import Run
 from analysis.wording.text import number, share
@@ -50,7 +50,7 @@ def _grid_height(rows: int) -> float:
 
 def has_unknown_weights(run: Run) -> bool:
     """Return whether a run's rule neither averages nor selects, as the median does."""
-    return not reports_selection(run) and 'mean' not in (aggregation(run) or ('mean',))
+    return has_robust_rule(run) and not reports_selection(run)
 
 
 def outcomes(run: Run) -> dict[str, Floats]:

@@ -63,15 +63,20 @@ def attacking_roles(run: Run) -> list[Mapping[str, Any]]:
     return [role for role in roles if role.get('nodes')]
 
 
+def has_robust_rule(run: Run) -> bool:
+    """Return whether a run has a rule other than the mean, or the weighted mean of gossip."""
+    return not {*(aggregation(run) or ())} <= {'mean', 'weighted'}
+
+
 def is_undefended(run: Run) -> bool:
     """Return whether a run averages all updates, without a filter."""
-    return 'mean' in (aggregation(run) or ()) and not _filters_updates(run)
+    return bool(aggregation(run)) and not has_robust_rule(run) and not _filters_updates(run)
 
 
 def attacks_partial_sums(run: Run) -> bool:
     """Return whether attackers replaced the partial sums of an all-reduce."""
     # An all-reduce with another rule also measures this error, but gathers whole vectors.
-    return 'lie_error' in run.summary and 'mean' in (aggregation(run) or ('mean',))
+    return 'lie_error' in run.summary and not has_robust_rule(run)
 
 
 def counted_inputs(run: Run) -> Mapping[str, Any]:

@@ -118,7 +118,8 @@ def _class_panels(groups: Sequence[Group]) -> Iterator[Panel]:
         yield _class_panel(run, table, 'All classes' * bool(sources))
     for source in filter(table.columns.__contains__, sources):
         went = pd.DataFrame([predictions_for(g.runs, source) for g in groups], labels).fillna(0)
-        went = went[sorted(went.max().nlargest(_LISTED).index)]
+        went = went.reindex(columns=went.columns.union(table.columns), fill_value=0)
+        went = went[sorted({source, *went.max().nlargest(MAX_NAMED - 1).index})]
         title = f'Where the attacked class {class_name(run, source)} went (% of its samples)'
         yield _class_panel(run, went, title, is_accuracy=False)
 
