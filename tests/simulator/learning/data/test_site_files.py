@@ -76,6 +76,22 @@ def test_files_as_spreadsheets_save_them_equal_one_table(sites, path, target):
     assert data.classes == ('ill', 'well')
 
 
+@pytest.mark.parametrize(
+    ('first', 'second', 'classes'),
+    [
+        (['False', 'True'], ['FALSE', 'TRUE'], 2),
+        (['1', '2.5'], ['1,0', '2,5'], 2),
+        (['Köln', 'Lyon'], ['Ko\u0308ln', 'Lyon'], 2),
+        (['250', '250.0'], ['250', '251'], 3),
+        (['a', 'b'], ['A', 'b'], 3),
+    ],
+)
+def test_a_value_that_programs_spell_differently_is_one_category(sites, first, second, classes):
+    save(sites[0].assign(y=first * 10), 'a.csv')
+    save(sites[0].assign(y=second * 10), 'b.csv', sep=';', decimal=',')
+    assert len(csv(path=['a.csv', 'b.csv'], target='y', categories=['y']).classes) == classes
+
+
 def test_the_file_column_follows_the_rows_and_is_not_an_input(sites):
     save(sites[1].assign(heart_rate=sites[1]['heart_rate'][3:]), NAMES[1])
     data = csv(path='sites/*', target='y', drop=['ward', 'file'], missing='drop', standardize=False)
