@@ -1,0 +1,59 @@
+"""D-PSGD warns if its overlapped update is unstable, and not of noise."""
+
+import pytest
+
+import bosphorus
+from tests.claims.harness import train
+
+pytestmark = pytest.mark.slow
+
+SKEWED = {'partition': {'dirichlet': {'alpha': 0.1, 'min_size': 10}}}
+
+
+def gossip(overlay, lr, learning=(), rounds=40, **options):
+    learning = {'model': 'mlp', 'optimizer': {'sgd': {'lr': lr}}, **dict(learning)}
+    training = {'gossip': {'overlay': overlay, **options}}
+    return train(training, workers=16, rounds=rounds, learning=learning)
+
+
+@pytest.mark.parametrize(
+    ('overlay', 'lr', 'learning'),
+    [('torus', 0.2, {}), ('ring', 0.2, {}), ('complete', 0.2, SKEWED), ('complete', 0.8, {})],
+)
+def test_oscillating_peers_warn_and_both_remedies_work(overlay, lr, learning):
+    unstable = gossip(overlay, lr, learning)
+    stepping_first = gossip(overlay, lr, learning, protocol={'dpsgd': {'overlap': False}})
+
+    assert 'overlap: false' in unstable.warnings['oscillation']
+    assert 'oscillation' not in stepping_first.warnings
+    assert stepping_first.accuracy > unstable.accuracy + 0.03
+    assert 'oscillation' not in gossip(overlay, 0.05, learning).warnings
+
+
+@pytest.mark.parametrize(('lr', 'batch_size'), [(0.02, 1), (0.06, 16), (0.06, 'full')])
+def test_noise_around_an_optimum_does_not_warn(lr, batch_size):
+    """The largest curvature is about 4, so the torus is stable below a rate of 0.4 / 4."""
+    learning = {'data': 'diabetes', 'model': 'linear', 'batch_size': batch_size}
+    assert 'oscillation' not in gossip('torus', lr, learning, rounds=400).warnings
+
+
+def test_rounding_errors_at_consensus_do_not_warn():
+    """They alternate with a cosine of -1."""
+    assert 'oscillation' not in gossip('torus', 0, rounds=100, start='own').warnings
+
+
+@pytest.mark.filterwarnings('ignore::bosphorus.BosphorusWarning')
+@pytest.mark.parametrize(('by', 'is_affected'), [('final_accuracy', True), ('bytes_sent', False)])
+def test_the_caveat_names_the_variant_that_oscillated(tmp_path, by, is_affected):
+    scenario = {
+        'stop': {'rounds': 40},
+        'cluster': {'topology': {'star': {'workers': 16}}},
+        'learning': {'data': 'digits', 'model': 'mlp', 'optimizer': {'sgd': {'lr': 0.2}}},
+        'variants': {
+            'torus': {'training': {'gossip': {'overlay': 'torus'}}},
+            'all-reduce': {'training': 'all_reduce'},
+        },
+        'compare': {'by': by},
+    }
+    text = ' '.join(repr(bosphorus.run(scenario, out=tmp_path, progress=False)).split())
+    assert ('Caveat: The models of torus oscillated' in text) == is_affected
