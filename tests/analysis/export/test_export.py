@@ -73,6 +73,7 @@ def test_timeline_puts_each_span_on_its_device_without_overlap_in_a_track(run):
             assert start + length <= later + 1e-6
     named = {(e['pid'], e['tid']) for e in found if e['name'] == 'thread_name'}
     assert named == set(tracks)
+    assert all(track for _, track in tracks), 'Perfetto merges the track 0 with another'
 
 
 def test_timeline_window_omits_events_outside_it(run, tmp_path):

@@ -98,11 +98,11 @@ def test_conditions_stand_side_by_side_and_crossings_are_interpolated(make_study
     assert list(main_table(study).head) == list(sizes)
     [table] = crossings(study)
     [pair] = table.rows
-    # between 2.0 and 0.5 the logarithm is half way to that of 1.0
+    # 1/3 + 50 kB / (3 x) passes through both points of the ring, and is 1 at 25 kB
     assert [cell.text for cell in pair.cells] == [
         'tree below, ring above',
         'between 10 kB and 100 kB',
-        'about 31.6 kB',
+        'about 25 kB',
     ]
 
 
@@ -165,7 +165,7 @@ def test_crossings_are_in_the_units_of_the_scenario(make_study):
     figures |= {('ring', rate): [t] for rate, t in zip(rates, (0.2, 0.5, 2.0), strict=True)}
     study = make_study(figures, by='time_per_call', vary='cluster.link.bandwidth', drawn=False)
     [table] = crossings(study)
-    assert table.rows[0].cells[2].text == 'about 3.16 GB/s'
+    assert table.rows[0].cells[2].text == 'about 4 GB/s'
 
     with use_report_style():
         figure, ax = panel()
