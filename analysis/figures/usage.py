@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Sequence
-from typing import Any, Final
+from typing import Final
 
 import numpy as np
 from matplotlib.axes import Axes
@@ -84,15 +84,16 @@ def updates_used(ax: Axes, run: Run, metric: str = '') -> Axes:
     for outcome, opacities in outcomes(run).items():
         tint(ax, opacities, COLORS[outcome], edges=counts.edges).set_label(outcome)
     bare_axes(ax)
-    ax.set(xlim=(0, counts.edges[-1]), ylim=(len(rows) - 0.5, -0.5))
+    # The summary is inside the axes, because notebooks and exports put a title above them.
+    top = -0.5 - _GAP * len(rows) / _grid_height(len(rows))
+    ax.set(xlim=(0, counts.edges[-1]), ylim=(len(rows) - 0.5, top))
     measure(ax, 'x', 'number', 'round', integer=True)
     names = [f'{len(row):,} ×' if counts.is_pooled else str(counts.nodes[row[0]]) for row in rows]
     name_workers(ax, range(len(rows)), names, counts.is_attacker[[row[0] for row in rows]])
     totals = counts.totals
     for place, row in enumerate(rows):
         _write_beside(ax, 1, place, _format_count(totals[row].mean()))
-    style: Any = {'xycoords': 'axes fraction', 'textcoords': 'offset points', 'fontsize': 9}
-    ax.annotate(_summarize(run, counts), (0, 1), (0, 4), **style)
+    ax.annotate(_summarize(run, counts), (0, -0.5), (0, 4), textcoords='offset points', fontsize=9)
     if metric:
         _draw_curve(ax, run, metric, len(rows))
     return ax
@@ -150,8 +151,9 @@ def _draw_curve(ax: Axes, run: Run, metric: str, rows: int) -> None:
     ax.hlines([top, bottom], *ax.get_xlim(), color=RULE, linewidth=0.7)
     for span in attack_spans(run, 'rounds'):
         ax.fill_between(span, top, bottom, color=ATTACK_COLOR, alpha=ATTACK_OPACITY, linewidth=0)
-    ax.plot(rounds, heights, color=INK, linewidth=1.4, label=metric)
-    ax.set_ylim(bottom + 2 * per_point, -0.5)
+    style = '-' if len(rounds) > 2 else '.'  # a line between the ends would suggest steady progress
+    ax.plot(rounds, heights, style, color=INK, linewidth=1.4, label=metric)
+    ax.set_ylim(bottom=bottom + 2 * per_point)
     _write_beside(ax, 0, top, f'{high:.2g}')
     _write_beside(ax, 0, bottom, f'{low:.2g}')
     if has_diverged(run):
@@ -160,7 +162,7 @@ def _draw_curve(ax: Axes, run: Run, metric: str, rows: int) -> None:
         final = f'{values[-1]:.2f}' if high == 1 else number(values[-1], 2)
         _write_beside(ax, 1, heights[-1], final, INK)
     label = ax.yaxis.label
-    label.set_y(1 - rows / 2 / (bottom + 0.5))
+    label.set_y(ax.transLimits.transform((0, (rows - 1) / 2))[1])
     ax.annotate(
         metric.rpartition('_')[2], (0, (top + bottom) / 2), (-ax.yaxis.labelpad, 0),
         xycoords=ax.get_yaxis_transform(), textcoords='offset points', rotation=90, ha='right',

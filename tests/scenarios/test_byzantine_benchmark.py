@@ -148,8 +148,8 @@ def test_rules_are_compared_by_the_success_of_a_backdoor(report_of):
     assert success[0] == pytest.approx(0.84, abs=0.05)
     assert success[1:] == pytest.approx([0.009, 0.001], abs=0.01)
     assert f'{success[0]:.3f}' in report.caveat
-    [section] = [section for section in report.sections if section.title == 'Attacks']
-    [krum] = section.tables[1].rows
+    tables = {table.title: table for section in report.sections for table in section.tables}
+    [krum] = tables['Detection'].rows
     precision, recall = (cell.value.mean for cell in krum.cells)
     assert recall > 0.9
     assert precision == pytest.approx(recall * 2 / 9)  # Krum rejects 9 of 10 updates

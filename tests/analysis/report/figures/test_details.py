@@ -51,7 +51,8 @@ def test_a_legend_names_the_variants_that_are_drawn(make, tmp_path):
             summary=summary,
             tables={'metrics': metrics},
         )
-    found = {figure.key: figure for figure in details(Study.of(load(tmp_path)))['Learning']}
+    sections = details(Study.of(load(tmp_path))).values()
+    found = {figure.key: figure for section in sections for figure in section}
     assert named(found['byzantine-share']) == ['krum']
     assert named(found['dead-units']) == ['mean']
 

@@ -307,7 +307,10 @@ def test_runs_without_the_meter_have_every_figure_but_the_rates(healthy, tmp_pat
     assert not exported_rates(study.runs[0], tmp_path / 'trace.json')
 
 
-@pytest.mark.parametrize('name', sorted(NAMED_FIGURES.keys() - {'staleness', 'overlay'}))
+NEED_OTHER_RUNS = {'staleness', 'overlay', 'updates_used', 'class_samples', 'class_accuracy'}
+
+
+@pytest.mark.parametrize('name', sorted(NAMED_FIGURES.keys() - NEED_OTHER_RUNS))
 def test_a_named_figure_fits_its_canvas(rivals, name):
     canvas = rivals.plot(figure=name).figure
     canvas.draw_without_rendering()

@@ -7,6 +7,7 @@ import re
 import matplotlib.pyplot as plt
 import numpy as np
 import pytest
+from matplotlib.text import Text
 
 import bosphorus
 from analysis.figures.marks import metadata
@@ -184,3 +185,17 @@ def test_the_report_and_the_notebook_say_why_a_figure_is_absent(simulate):
     assert 'record.metrics' in section(results).notes[0]
     with pytest.raises(BosphorusError, match=r'record\.metrics'):
         results.plot(figure='updates_used')
+
+
+def test_the_texts_of_a_notebook_figure_fit_and_do_not_overlap(simulate):
+    results = simulate(
+        adversary=WINDOW, learning=SKEWED, vary={'adversary.workers.attack': ['zero', 'ipm']}
+    )
+    for name in ('updates_used', 'class_samples', 'class_accuracy'):
+        ax = results.plot(figure=name)
+        canvas = ax.figure
+        canvas.draw_without_rendering()
+        assert canvas.bbox_inches.padded(0.02).count_contains(canvas.get_tightbbox().corners()) == 4
+        written = [child for child in ax.get_children() if isinstance(child, Text)]
+        boxes = [text.get_window_extent().padded(-1) for text in written if text.get_text()]
+        assert all(box.count_overlaps(boxes) == 1 for box in boxes)

@@ -128,8 +128,8 @@ def test_the_report_says_whether_the_defender_knew_the_attack(study_of, by, sent
 def test_report_has_backdoor_and_detection_tables(study_of):
     summary = {'attack_success_rate': 0.25, 'detection_precision': 0.5, 'detection_recall': 0.75}
     report = content(study_of({('a', 1, 'backdoor'): [0.9]}, summary=summary))
-    [section] = [section for section in report.sections if section.title == 'Attacks']
-    values = {t.title: [cell.value.mean for cell in t.rows[0].cells] for t in section.tables}
+    tables = [table for section in report.sections[:2] for table in section.tables]
+    values = {t.title: [cell.value.mean for cell in t.rows[0].cells] for t in tables}
     assert values == {'Backdoor': [0.25, 0.9], 'Detection': [0.5, 0.75]}
     assert report.caveat == 'The attack success rate was 0.250, at a clean accuracy of 0.900.'
 

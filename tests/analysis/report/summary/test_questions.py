@@ -94,8 +94,7 @@ def test_variants_that_cross_rules_with_attacks_are_compared_as_with_vary(simula
         **common,
     )
     assert text_of(study).startswith('Mean ended at chance with the ipm attack, while median')
-    text, _ = brief(study).text().split('\n\nRanked by')  # only `swept` sets `compare.by`
-    assert text == brief(swept).text()
+    assert brief(study).text() == brief(swept).text()
 
     report = content(study)
     data = frames(report)
