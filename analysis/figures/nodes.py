@@ -138,7 +138,7 @@ def _describe_busiest(run: Run, load: NDArray[np.float64]) -> str:
     most, used = ' '.join(_format_load(*load[first])), load[sizes > 0]
     if len(used) == 1 + len(ties):
         return f'{most} at each of {len(used):,} nodes'
-    name = node_names(run)[first]
+    name = node_names(run)[int(first)]
     more = f' and {len(ties):,} more' if ties else ''
     median = ' '.join(_format_load(*np.median(used, axis=0)))
     return f'{name}{more}: {most}; median {median}'

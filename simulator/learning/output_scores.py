@@ -18,13 +18,15 @@ from simulator.learning.models.model import Model
 
 OutputsAndTargets: TypeAlias = tuple[Floats, NDArray[Any]]
 
+_BATCH_SIZE = 512  # for a plug-in's model that does not set one
+
 
 @DIVERGENCE
 def compute_outputs(
     model: Model, parameters: Floats, statistics: Floats, samples: Samples, data: Dataset
 ) -> OutputsAndTargets:
     """Return the outputs and targets of *samples*, with the standardization of *data* undone."""
-    size = model.eval_batch_size
+    size = getattr(model, 'eval_batch_size', _BATCH_SIZE)
     batches = (
         samples.inputs[start : start + size] for start in range(0, len(samples.inputs), size)
     )
