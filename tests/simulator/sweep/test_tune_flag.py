@@ -52,12 +52,16 @@ def test_least_squares_gets_the_inverse_of_its_curvature(start, run, tmp_path, r
     assert chosen_in(tmp_path) == {'base': 1}
 
 
-@pytest.mark.parametrize('start', [0.025, 12.8])
-def test_a_network_with_a_schedule_is_tuned_from_far_away(start, run):
-    changes = {'learning': {'model': 'mlp', 'lr_schedule': {'cosine': {'rounds': 12}}}}
-    grid = run({**changes, 'vary': {LR: [0.025 * 2**k for k in range(10)]}}).totals()
-    [accuracy] = run(merged(changes, sgd(start)), tune=True).totals()['test_accuracy']
-    assert accuracy == grid['test_accuracy'].max()
+def test_distant_starts_agree_with_a_full_grid_for_a_network_with_a_schedule(run, tmp_path):
+    changes = {
+        'learning': {'model': 'mlp', 'lr_schedule': {'cosine': {'rounds': 12}}},
+        'compare': {'by': 'test_accuracy'},
+    }
+    run({**changes, 'search': {'over': {LR: [0.025 * 2**k for k in range(10)]}, 'rungs': 1}})
+    best = chosen_in(tmp_path)
+    for factor in (1 / 32, 16):
+        run(merged(changes, sgd(factor * best['base'])), tune=True)
+        assert chosen_in(tmp_path) == best
 
 
 def test_the_command_shows_the_rates_and_their_trials(tmp_path):
