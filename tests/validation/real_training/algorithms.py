@@ -5,9 +5,7 @@ from __future__ import annotations
 import random
 import threading
 import time
-from collections import deque
 from functools import partial
-from itertools import product
 
 import torch
 import torch.distributed as dist
@@ -23,19 +21,13 @@ from tests.validation.real_training.device import slow_down
 from tests.validation.real_training.modules import Block, batch_of, build_module, layer_flops
 from tests.validation.real_training.workloads import LR, MOMENTUM
 
-MAX_BACKLOG = 3  # updates that an AD-PSGD peer applies during one averaging before it waits
-
 
 class Rank:
-    """The model, batch and records of one process. A server is the rank after the workers.
+    """The model, batch and records of one process. A server is the rank after the workers."""
 
-    *updates* is a counter in memory that all processes share.
-    """
-
-    def __init__(self, row, number, updates):
+    def __init__(self, row, number):
         self.row = row
         self.number = number
-        self.updates = updates
         self.rounds = row.warmup_rounds + row.rounds
         self.stamps = []
         self.bucket_bytes = ''
@@ -146,83 +138,6 @@ def gossip(rank, *, overlap=True):
         if overlap:
             optimizer.step()
         rank.stamp()
-
-
-class PairwisePeer:
-    """AD-PSGD: a peer averages with a random neighbor in the background after each update.
-
-    While it awaits a reply, it queues offers from lower ranks and rejects the others. Gloo has
-    one connection per pair and group. Each kind and direction of message gets a group of its own,
-    so that a rejection or a handshake never waits behind a model.
-    """
-
-    def __init__(self, rank):
-        self.rank = rank
-        self.model = rank.vector()
-        self.changed = threading.Condition()
-        self.backlog = 0
-        self.queued = None  # the offers to answer later, while it awaits a reply
-        self.replies = deque(maxlen=16)  # keeps the buffers of sends in progress alive
-        self.groups = {key: dist.new_group() for key in product(('offer', 'reply'), (False, True))}
-
-    def send(self, kind, tensor, peer):
-        return dist.isend(tensor, peer, self.groups[kind, self.rank.number < peer])
-
-    def receive(self, kind, tensor, peer):
-        return dist.irecv(tensor, peer, self.groups[kind, peer < self.rank.number])
-
-    def train(self):
-        rank, optimizer = self.rank, self.rank.optimizer()
-        start_thread(self.make_offers)
-        for peer in neighbors_of(rank):
-            start_thread(self.receive_offers, peer)
-        while rank.updates.value < rank.rounds * rank.row.workers:
-            start = self.model
-            rank.assign(start)
-            rank.compute_gradient()
-            optimizer.step()
-            rank.stamp()
-            with rank.updates.get_lock():
-                rank.updates.value += 1
-            with self.changed:
-                self.model = self.model + (rank.vector() - start)
-                self.backlog += 1
-                self.changed.notify_all()
-                self.changed.wait_for(lambda: self.backlog < MAX_BACKLOG)
-
-    def make_offers(self):
-        reply = torch.zeros(1 + len(self.model))  # the first value is 0 in a rejection
-        while True:
-            with self.changed:
-                self.changed.wait_for(lambda: self.backlog)
-                self.backlog = 0
-                self.queued = []
-                offered = self.model
-                self.changed.notify_all()
-            peer = random.choice(neighbors_of(self.rank))
-            wait_for_all([self.receive('reply', reply, peer), self.send('offer', offered, peer)])
-            with self.changed:
-                if reply[0]:
-                    self.model = reply[1:] + (self.model - offered)
-                for source, offer in self.queued:
-                    self.average(source, offer)
-                self.queued = None
-
-    def receive_offers(self, peer):
-        while True:
-            offer = torch.empty_like(self.model)
-            self.receive('offer', offer, peer).wait()
-            with self.changed:
-                if self.queued is None:
-                    self.average(peer, offer)
-                elif peer < self.rank.number:
-                    self.queued.append((peer, offer))
-                else:
-                    self.replies.append(self.send('reply', torch.zeros(1), peer))
-
-    def average(self, peer, offer):
-        self.model = (self.model + offer) / 2
-        self.replies.append(self.send('reply', torch.cat([torch.ones(1), self.model]), peer))
 
 
 # Servers. Their workers run until the measurement ends.
@@ -349,7 +264,6 @@ ALGORITHMS = {
     'periodic': periodic,
     'gossip': gossip,
     'gossip_after_step': partial(gossip, overlap=False),
-    'pairwise': lambda rank: PairwisePeer(rank).train(),
     'ps_sync': with_workers(serve_synchronously),
     'ps_async': with_workers(lambda rank: ThreadedServer(rank).run()),
     'ps_ssp': with_workers(lambda rank: StaleSynchronousServer(rank).run()),

@@ -33,14 +33,14 @@ from tests.validation.real_training.workloads import (
 LIMIT_SECONDS = 240  # per run
 
 
-def run_rank(row, number, hosts, folder, updates):
+def run_rank(row, number, hosts, folder):
     """Run one rank, write its records, and keep serving its peers until it is killed."""
     signal.signal(signal.SIGTERM, signal.SIG_DFL)
     signal.alarm(LIMIT_SECONDS)  # ends the process even if its parent is gone
     namespaces.enter(hosts[number])
     os.environ['GLOO_SOCKET_IFNAME'] = namespaces.INTERFACE
     random.seed()
-    rank = Rank(row, number, updates)
+    rank = Rank(row, number)
     store = dist.FileStore(str(folder / 'store'), len(hosts))
     timeout = timedelta(seconds=LIMIT_SECONDS)
     dist.init_process_group(
@@ -64,7 +64,7 @@ def run_once(row):
         namespaces.star(rates, row.queue_ms, row.congestion) as hosts,
         tempfile.TemporaryDirectory() as folder,
     ):
-        shared = hosts, Path(folder), fork.Value('i', 0)
+        shared = hosts, Path(folder)
         ranks = [fork.Process(target=run_rank, args=(row, k, *shared)) for k in range(len(hosts))]
         reporters = [row.workers] if has_server else range(row.workers)
         files = [Path(folder, f'{number}.json') for number in reporters]
@@ -93,10 +93,7 @@ def stop_ranks(ranks):
 def round_seconds(row, records):
     """Return the duration of each round after the warm-up."""
     stamps = [record['stamps'] for record in records]
-    if row.algorithm == 'pairwise':  # a round is as many updates as there are peers
-        ends = np.sort(np.concatenate(stamps))[row.workers - 1 :: row.workers]
-    else:
-        ends = np.max(stamps, axis=0)
+    ends = np.max(stamps, axis=0)
     return np.diff(ends[row.warmup_rounds - 1 : row.warmup_rounds + row.rounds])
 
 

@@ -16,7 +16,7 @@ SIDE = 8  # of the convolutions' images
 BLOCKS, WIDTH, HEADS, VOCABULARY, TOKENS = 3, 128, 4, 128, 8  # of the transformer
 
 WITH_SERVER = ('ps_sync', 'ps_async', 'ps_ssp', 'ps_backup', 'fedavg')
-WITHOUT_BARRIER = ('ps_async', 'ps_ssp', 'ps_backup', 'pairwise')
+WITHOUT_BARRIER = ('ps_async', 'ps_ssp', 'ps_backup')
 
 
 class Layer(NamedTuple):
