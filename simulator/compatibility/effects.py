@@ -22,7 +22,7 @@ _ROUTES_AVOID_HOSTS = frozenset(
 )
 # These faults lose no message, or only those of a crashed device.
 _WITHOUT_TCP_BACKOFF = frozenset(
-    {'crash', 'churn', 'day_night', 'node_failures', 'slow_link', 'slow_device', 'other_job'}
+    {'churn', 'day_night', 'node_failures', 'slow_link', 'slow_device', 'other_job'}
 )
 
 

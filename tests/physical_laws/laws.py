@@ -176,6 +176,8 @@ def a_step_gets_the_device_time_that_it_needs(seen):
     if 'gloo_buckets' in seen.drawn.options:  # a step has one span per bucket, without gaps
         parts = steps.sort_values(['device', 'start', 'end'])
         is_first = parts.start != parts.groupby(['device', 'step']).end.shift()
+        returns = seen.spans.end[seen.spans.activity == 'down']
+        is_first |= parts.start.isin(returns)  # a peer that returns restarts the round
         steps = parts.groupby(is_first.cumsum()).agg(
             {'device': 'min', 'start': 'min', 'end': 'max'}
         )
