@@ -7,6 +7,7 @@ from typing import NamedTuple
 from simulator.cluster.cluster import Cluster
 from simulator.diagnostics.notices import warn
 from simulator.learning.arrays import Floats
+from simulator.results.node_names import display_name, name_in_topology
 from simulator.training.progress.monitors import Monitor
 
 MAX_GAIN = 0.1  # fraction of a round, or of the whole run
@@ -60,9 +61,12 @@ class Overbooking(Monitor):
             if self._affected_rounds < max(1, MIN_AFFECTED * self._rounds):
                 return
             gain, period = self._worst_round, 'a round'
-        source, target = cluster.network.source[gain.link], cluster.network.target[gain.link]
+        source, target = (
+            display_name(node, 'node', name_in_topology(cluster.graph.nodes[node]))
+            for node in (cluster.network.source[gain.link], cluster.network.target[gain.link])
+        )
         warn(
-            f'The link from node {source} to node {target} carried more than its capacity, because '
+            f'The link from {source} to {target} carried more than its capacity, because '
             '`sharing: fair` starts each flow after its latency, so flows to near and far '
             f'receivers did not compete. On a real link, {period} would take up to '
             f'{100 * gain.fraction:.0f} % longer. Set {cluster.link_settings.fifo_advice}, which '
