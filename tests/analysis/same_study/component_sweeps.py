@@ -125,6 +125,8 @@ NEEDS = {
         f'aggregation.{name}': {'learning.server_samples': 12}
         for name in ('fltrust', 'aflguard', 'zeno_pp')
     },
+    'metrics.roc_auc': {'learning.data': 'breast_cancer'},
+    'metrics.rmse': {'learning.data': 'diabetes'},
     'metrics.grams': {'learning.data': TEXT, 'learning.model': 'ngram'},
     'protocols.relay_sgd': {'training.gossip.overlay': 'line'},
     'attacks.withhold': {f'{SERVER}.sync': {'backup': {'wait_for': 6}}},
