@@ -20,6 +20,7 @@ from analysis.arrangement.factors import (
     Factors,
     Topic,
     crossed_settings,
+    find_assigned_rates,
     find_attack_factors,
     find_factors,
     find_topics,
@@ -212,6 +213,12 @@ def arrange(
         stay if the baseline is one of them, or a varied value.
     """
     factors = {key: values for key, values in find_factors(groups).items() if key not in ignored}
+    assigned = find_assigned_rates(factors, groups) - {along}
+    factors = {
+        key: values
+        for key, values in factors.items()
+        if key not in assigned or _baseline_index(values, baseline) >= 0
+    }
     # A baseline has already selected what is compared, and a variant's setting may share its value.
     has_baseline = any(_baseline_index(values, baseline) >= 0 for values in factors.values())
     crossed = crossed_settings(factors, groups) if split and not has_baseline else {}

@@ -17,7 +17,7 @@ from analysis.wording import grammar
 
 
 def tuning_figure(study: Study) -> Figure | None:
-    """Return one panel per condition, and one for the variants whose rate the loss chose."""
+    """Return one panel per condition, and one with the loss of variants that no rate suits."""
     study = study.worst_case or study
     design = study.design
     by_trials: dict[str, tuple[list[Group], str, list[int]]] = {}
@@ -48,7 +48,7 @@ def tuning_figure(study: Study) -> Figure | None:
 
 
 def _plotted_field(group: Group) -> str:
-    return 'loss' if all(trial['value'] is None for trial in rate_walk(group)['rates']) else 'value'
+    return 'loss' if all(trial['failed'] for trial in rate_walk(group)['rates']) else 'value'
 
 
 def _results(group: Group, field: str) -> dict[float, float | None]:

@@ -9,6 +9,7 @@ import pandas as pd
 import pytest
 from annotated_types import Le
 from click.testing import CliRunner
+from ruamel.yaml import YAML
 
 import bosphorus
 from simulator.cli import main
@@ -79,6 +80,28 @@ def test_the_command_shows_the_rates_and_their_trials(tmp_path):
     assert all(f'{variant}: chose {rate}' in page for variant, rate in rates.items())
     assert '<code>--tune' not in page
     assert 'random search' not in page
+
+
+@pytest.mark.parametrize(
+    ('variants', 'vary'),
+    [
+        (SYNC, {'learning.batch_size': [1, 64]}),
+        (None, {'learning.batch_size': [1, 64]}),
+        (SYNC, {'learning.batch_size': [1, 64], 'adversary.workers.attack': ['none', 'sign_flip']}),
+    ],
+)
+def test_rates_that_are_fixed_per_condition_give_the_same_answer(variants, vary, run, capsys):
+    changes = {**sgd(0.4), 'variants': variants, 'stop': {'rounds': 4}}
+    if len(vary) > 1:
+        changes['adversary'] = {'workers': {'count': 1}}
+    headline = run({**changes, 'vary': vary}, tune=True).headline
+    [printed] = re.findall(r'^vary:\n(?: .*\n)+', capsys.readouterr().err, re.MULTILINE)
+    assert run(changes | YAML(typ='safe').load(printed)).headline == headline
+
+
+def test_only_the_compared_runs_print_their_warnings(run, capsys):
+    run({**sgd(1), 'adversary': {'workers': {'count': 1, 'attack': 'alie'}}}, tune=True)
+    assert capsys.readouterr().err.count('The default `z` of ALIE') == 1
 
 
 def test_a_mean_that_every_rate_fails_keeps_its_rate(run, tmp_path):
