@@ -271,4 +271,4 @@ def test_time_under_the_tcp_window_is_drawn_as_latency_because_bandwidth_does_no
     [figure] = [figure for figure in details(study)['Time'] if figure.key == 'path']
     slow, fast = figure.panels[0].draw.keywords['splits']
     assert fast.seconds > 0.9 * slow.seconds
-    assert slow.fractions['bandwidth'] < 0.1 < 0.8 < slow.fractions['latency']
+    assert slow.shown_fractions['bandwidth'] < 0.1 < 0.8 < slow.shown_fractions['latency']

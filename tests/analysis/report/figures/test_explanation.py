@@ -124,7 +124,7 @@ def test_a_heat_map_explains_its_colors_and_empty_cells(make_study):
         legend = ax.get_legend()
         box = legend.get_window_extent()
         assert 0 <= box.y0 < box.y1 <= ax.bbox.y0 + 1  # the column names are above the table
-    assert legend.get_title().get_text() == 'factor behind the best value in the column'
+    assert legend.get_title().get_text() == 'factor behind the best value'
 
 
 def test_makespans_that_vary_by_seed_are_explained_by_their_ratios(make, tmp_path):

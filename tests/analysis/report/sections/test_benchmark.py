@@ -149,6 +149,7 @@ def test_the_table_is_exported_as_latex(study_of, tmp_path, form):
     study_of(around(means))
     out = write([tmp_path / 'runs'], tmp_path / f'report.{form}', form=form)
     table = (tmp_path / 'report-data' / 'table.tex').read_text()
-    assert r'a\_\& & \textbf{0.800 $\pm$ 0.003} {\scriptsize (ipm)} & 0.200' in table
-    expected = {'html': '</b><small>ipm</small>', 'md': '** (ipm) |', 'tex': table, 'pdf': '%PDF'}
+    row = r'a\_\& & \textbf{0.800 $\pm$ 0.003} {\scriptsize (ipm)} & 0.200'
+    assert row in table
+    expected = {'html': '</b><small>ipm</small>', 'md': '** (ipm) |', 'tex': row, 'pdf': '%PDF'}
     assert expected[form].encode() in out.read_bytes()

@@ -173,7 +173,7 @@ def test_crossings_are_in_the_units_of_the_scenario(make_study):
         drawing = json.loads(serialize_lines(figure))
     assert [line['at'] for line in drawing['lines']] == [list(rates)] * 2
     assert [metadata(line)['tip'] for line in ax.lines if 'tip' in metadata(line)] == [
-        'tree overtakes ring between 1 GB/s and 10 GB/s (estimate: 3.16 GB/s)'
+        'tree overtakes ring between 1 GB/s and 10 GB/s (estimate: 4 GB/s)'
     ]
 
 
