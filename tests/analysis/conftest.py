@@ -57,6 +57,8 @@ def write_table(folder: Path, name: str, rows: Mapping[str, Any], part_rows: int
     if name == 'messages':
         rows = {'first_sent_ns': rows['sent_ns'], 'carried_bytes': rows['bytes'], **rows}
         rows.setdefault('departed_ns', [-1] * len(rows['bytes']))
+    if name == 'nodes':
+        rows = {'name': [''] * len(rows['node']), **rows}
     table = pa.table({field.name: pa.array(rows[field.name]) for field in schema})
     table = pa.table([table[f.name].cast(f.type) for f in schema], schema=schema)
     (folder / name).mkdir(parents=True)

@@ -117,13 +117,22 @@ def following_the_advice_removes_it(screen, seed):
         if seed % 3 == 0:
             tuned = Screen(replace(settings, seeds=1), screen.folder, tune=True)
             assert '--tune' not in tuned.caveat, tuned.text
+    elif 'protocol' in overrides:  # an option of the variants that oscillated
+        for name in re.findall(NAME, screen.caveat):
+            gossip = scenario['variants'][name.partition(',')[0]]['training']['gossip']
+            gossip['protocol']['dpsgd'] |= overrides['protocol']['dpsgd']
+        advised = Screen(settings, screen.folder, scenario)
+        assert words not in advised.caveat, advised.text
     elif overrides:
         advised = Screen(settings, screen.folder, scenario, overrides=overrides)
         assert words not in advised.caveat, advised.text
     elif screen.fields['extension'] and len(screen.results.runs) <= 6:
         lines = '\n'.join(screen.fields['extension']).replace('=', ': ')
         extended = Screen(settings, screen.folder, overrides=YAML(typ='safe').load(lines))
-        assert not extended.fields['extension'], extended.text
+        # The advice promises longer runs. No report can know that they will reach the target.
+        longest = max(run.summary['rounds'] for run in screen.results.runs)
+        is_longer = any(run.summary['rounds'] > longest for run in extended.results.runs)
+        assert is_longer or not extended.fields['extension'], extended.text
 
 
 def winner_survives_an_irrelevant_change(screen, seed):
