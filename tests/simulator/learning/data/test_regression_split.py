@@ -82,6 +82,12 @@ def test_all_households_of_a_table_sorted_by_time_train():
     assert run(partition={'column': {'name': 'house'}}).summary['clients'] == 10
 
 
+@pytest.mark.slow
+def test_the_old_split_warns_where_it_has_no_effect():
+    summary = run('classes.csv', regression_split='every_fifth').summary
+    assert '`learning.regression_split` has no effect' in str(summary['warnings'])
+
+
 def test_clients_that_have_only_test_rows_are_named():
     with pytest.raises(bosphorus.BosphorusError, match=r"'4.0', '9.0' are in the test set"):
         run('classes.csv', partition={'column': {'name': 'house'}})
