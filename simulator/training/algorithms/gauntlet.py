@@ -20,7 +20,7 @@ from simulator.training.declaration.algorithm import algorithm
 from simulator.training.declaration.withholding import WAITS_UNTIL_TIMEOUT
 from simulator.training.run_info import RunInfo
 from simulator.training.runtime import Message, Node, Steps, Vector
-from simulator.training.runtime.node import record_filter
+from simulator.training.runtime.node import record_rejected
 from simulator.units import Seconds
 
 Count = Annotated[int, Ge(1)]
@@ -339,7 +339,7 @@ def gauntlet(
                 kind='empty_rounds',
             )
             best = []
-        record_filter(node, changes, best)
+        record_rejected(node, [message for message in changes if message not in best], 'change')
         if best:
             update = yield node.aggregate(normalized(node, best))
             node.apply(update)

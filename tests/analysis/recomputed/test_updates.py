@@ -170,6 +170,32 @@ def test_filtered_updates_are_received_and_unused(simulate):
 
 
 @algorithm
+def two_all_reduces(node):
+    """Average both the gradients and the models."""
+    for _ in node.rounds():
+        node.apply((yield node.all_reduce((yield node.gradient(node.model)))))
+        node.model = yield node.all_reduce(node.model)
+
+
+@algorithm(worker=worker)
+def stored_messages(node):
+    """Aggregate the messages of round 1 in every round, in alternating order."""
+    node.send(node.workers, model=node.model)
+    messages = yield node.collect('gradient', senders=node.workers)
+    for _ in node.rounds():
+        node.apply((yield node.aggregate(messages)))
+        messages = messages[::-1]
+
+
+def test_a_stored_message_counts_once_and_needs_one_selection(simulate):
+    counts = counts_of(
+        simulate(stored_messages, {'training.stored_messages.aggregation': first_two})
+    )
+    assert counts[0, :, :2].T.tolist() == [[1] * WORKERS, [1, 1, 0, 0, 1, 1]]
+    assert not counts[1:].any()
+
+
+@algorithm
 def scattering_peers(node):
     """Reduce the gradients in slices."""
     for _ in node.rounds():
@@ -185,6 +211,7 @@ def scattering_peers(node):
         {'all_reduce': {'buckets': 2, 'aggregation': 'median'}},
         {'all_reduce': {'compression': 'top_k'}},
         scattering_peers,
+        two_all_reduces,
     ],
 )
 def test_an_update_counts_once_however_it_is_sent(simulate, training):
