@@ -21,7 +21,6 @@ from simulator.signatures import Choice
 from simulator.training.experiment import Experiment
 from simulator.training.run_info import RunInfo
 from simulator.training.runtime.lazy.rules import Rule
-from simulator.training.runtime.scoring.aggregate_error import Senders
 
 GRADIENT_BATCH_SIZE = 1024  # batch size for computing the full gradient
 
@@ -143,7 +142,7 @@ def resilience(
     received = partial(replace_byzantine_rows, f=byzantine, rng=rng, rule=rule.trial, memory={})
     for draw in range(1, draws + 1):
         honest = gradients(learning, parameters, workers)
-        moments.add(rule(('', 0), Senders(()), None, *received(honest, attack_, step=draw)), honest)
+        moments.add(rule(('', 0), (), None, *received(honest, attack_, step=draw)), honest)
         scoreboard.round_done()
         if draw == draws or draw & (draw - 1) == 0:  # record at powers of 2, for plots
             measured = moments.measured()
