@@ -5,6 +5,7 @@ import pytest
 from simulator.registry.plugins import use_plugins
 from tests.simulator.resume.conftest import (
     ALWAYS,
+    assert_resumes,
     assert_same_results,
     attempt,
     digits,
@@ -59,3 +60,16 @@ def test_metrics_survive_a_kill(training, tmp_path):
     assert resumed.resumed_round >= 3
     assert resumed.trainings < whole.trainings
     assert_same_results(resumed.folder, whole.folder)
+
+
+@pytest.mark.slow
+def test_the_selection_of_a_stateless_rule_and_the_best_peers_survive_an_interruption(tmp_path):
+    training = {'hierarchical_fedavg': {'cloud_aggregation': {'cge': {'f': 1}}}}
+    resumed = assert_resumes(digits(training, servers=4, workers=6), tmp_path / 'rule')
+    assert resumed.manifest['reports_selection']
+    attack = {'count': 1, 'attack': {'sign_flip': {'factor': 50}}, 'from': '2 rounds'}
+    validation = {'validation': {'fraction': 0.1, 'keep': 'best'}}
+    scenario = digits('gossip', learning=validation, adversary={'workers': attack})
+    resumed = assert_resumes(scenario, tmp_path / 'best', round_=5)
+    assert resumed.summary['best_round'] == 2
+    assert not resumed.manifest['absent_tables']
