@@ -41,7 +41,11 @@ def test_client_accuracy_is_estimated_from_the_label_mix(simulate):
     labels = [data.train.targets[shard] for shard in result.setup.shards]
     assert_accuracies(result, [by_class[own].mean() for own in labels])
     counts = [np.bincount(own, minlength=4).tolist() for own in labels]
-    assert result.summary['client_labels'] == {'clients': [*range(12)], 'counts': counts}
+    assert result.summary['client_labels'] == {
+        'clients': [*range(12)],
+        'nodes': list(range(12)),
+        'counts': counts,
+    }
 
 
 def test_regression_has_no_client_accuracy(simulate):
