@@ -105,7 +105,7 @@ def test_only_tables_of_descriptions_are_stacked_on_a_phone(last, is_prose):
 def test_every_page_is_in_the_navigation_once():
     hooks = tool('hooks')
     navigation = YAML(typ='safe').load(ROOT / 'mkdocs.yml')['nav']
-    listed = hooks['listed_pages'](hooks['expand'](navigation))
+    listed = [*hooks['listed_pages'](hooks['expand'](navigation)), *hooks['UNLISTED']]
     assert sorted(listed) == sorted(map(hooks['site_path'], PAGES)), 'update nav in mkdocs.yml'
 
 
