@@ -74,7 +74,9 @@ def test_a_control_gives_the_scores_with_and_without_the_attack(simulate, contro
 
 def test_a_variant_that_differs_in_more_than_the_attack_is_no_control(simulate):
     other = {'adversary': {'workers': {'attack': 'none'}}, 'learning': {'batch_size': 8}}
-    text = screen(simulate(FLIP, variants=RULES | {'clean': server('mean') | other}))
+    text = screen(
+        simulate(FLIP, variants={'Mean': server('mean'), 'clean': server('mean') | other})
+    )
     assert 'Why' not in text
     assert '--what-if' in text
 
