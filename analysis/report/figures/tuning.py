@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Sequence
 from functools import partial
+from typing import Any
 
 from analysis.arrangement.groups import Group
 from analysis.figures.tuning import RateCurve, rate_curves
@@ -29,7 +30,7 @@ def tuning_figure(study: Study) -> Figure | None:
                 [(group.index, rate_walk(group)) for group in groups]
             )  # attacks share them
             by_trials.setdefault(trials, (groups, field, []))[2].append(condition)
-    panels = []
+    panels: list[Panel] = []
     for groups, field, conditions in by_trials.values():
         is_general = len(conditions) == len(design.conditions)
         title = '' if is_general else '; '.join(grammar.heading(design, c) for c in conditions)
@@ -59,7 +60,7 @@ def _results(group: Group, field: str) -> dict[float, float | None]:
     }
 
 
-def _draw(study: Study, groups: Sequence[Group], field: str) -> partial[object]:
+def _draw(study: Study, groups: Sequence[Group], field: str) -> partial[Any]:
     criterion = Criterion(
         tuple(groups), rate_walk(groups[0])['by'] if field == 'value' else 'val_loss'
     )
