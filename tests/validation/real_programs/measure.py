@@ -1,5 +1,6 @@
 """Measure rows of a table again, and print them as CSV. The README has the requirements."""
 
+import re
 from importlib import import_module
 
 import click
@@ -33,7 +34,7 @@ def measure(settings):
 def main(table, pattern):
     """Measure the rows of TABLE whose settings match the regular expression PATTERN."""
     settings = tables.settings_of(tables.read_rows(table))
-    settings = settings[settings.index.str.contains(pattern)]
+    settings = settings[[bool(re.search(pattern, line)) for line in settings.index]]
     if settings.empty:
         raise click.BadParameter(f'No row of {table}.csv matches {pattern!r}.')
     emulator.isolate()
