@@ -1,75 +1,102 @@
-"""The dependencies of gradient buckets that gloo's threads all-reduce, for a replay.
+"""The dependencies of the all-reduces of gradient buckets, for a replay.
 
 The order of events does not show them. A bucket needs only its own part of the backward pass and a
-free thread, even if later parts or the previous bucket happened to end before it started.
+free place among the running buckets, even if later parts or other buckets ended before it started.
 """
 
 from __future__ import annotations
 
 from bisect import bisect_right
-from collections import Counter, defaultdict
-from collections.abc import Mapping, Sequence
+from collections import defaultdict
+from collections.abc import Iterator, Mapping, Sequence
+from typing import Any, Final, NamedTuple
 
 from analysis.causes.attribution import GRADIENT
 from analysis.metrics.tasks import Task
-from analysis.reading.load import Run
-from simulator.results.measures import GLOO_THREADS
+
+COMPRESSION: Final = 'compress'
 
 Key = tuple[int, int]  # a device, and a step or a collective
+Interval = tuple[int, int]
 
 
-def has_gloo_buckets(run: Run) -> bool:
-    """Return whether a run splits its gradients into buckets under `messaging: rendezvous`."""
-    if (run.scenario.get('cluster') or {}).get('messaging') != 'rendezvous':
-        return False
-    training = run.scenario.get('training')
-    options = (next(iter(training.values()), None) if isinstance(training, Mapping) else None) or {}
-    return options.get('buckets', 1) != 1 or options.get('bucket_cap_mb') is not None
+class _Place(NamedTuple):
+    step: Key
+    bucket: int
 
 
-class GlooBuckets:
-    """Follows the nodes of a replay's graph as they end, and selects those that a bucket needs."""
+class BucketDependencies:
+    """Follows the nodes of a replay's graph as they end, and selects those that a bucket needs.
 
-    def __init__(self, tasks: Sequence[Task]):
-        self._places = _bucket_places(tasks)
-        self._spans = defaultdict[Key, dict[str, list[int]]](dict)  # by step, then by operation
-        self._finished = defaultdict[Key, list[int]](list)  # by step
+    *layout* is the entry `buckets` of the run's manifest, and is empty if there is none.
+    """
+
+    def __init__(self, tasks: Sequence[Task], layout: Mapping[str, Any]):
+        self._layout = layout
+        self._places = dict(_find_places(tasks, layout)) if layout else {}
+        self._spans = defaultdict[tuple[Key, str], list[int]](list)  # by step and operation
+        self._phases = defaultdict[_Place, list[int]](list)  # those that have ended
+        self._finished = defaultdict[Key, list[int]](list)  # the buckets, by step
+        self._steps = {place.step for place in self._places.values()}
+
+    def is_compression(self, task: Task) -> bool:
+        """Return whether *task* compresses a bucket, for which it needs no earlier bucket."""
+        return task.operation == COMPRESSION and (task.target, task.step) in self._steps
 
     def end_span(self, span: Task, node: int) -> None:
         """Record the *node* of a computation."""
-        self._spans[span.target, span.step].setdefault(span.operation, []).append(node)
+        self._spans[(span.target, span.step), span.operation].append(node)
 
     def end_collective(self, key: Key, node: int) -> None:
         """Record the *node* with which a device leaves a collective."""
-        if key in self._places:
-            step, _ = self._places[key]
-            self._finished[step].append(node)
+        if place := self._places.get(key):
+            self._phases[place].append(node)
+            if len(self._phases[place]) == self._layout['collectives'][place.bucket]:
+                self._finished[place.step].append(node)
 
     def inputs(self, key: Key) -> list[int]:
         """Return the nodes that a device needs to enter a bucket; none for other collectives."""
         if key not in self._places:
             return []
-        step, place = self._places[key]
-        parts = [nodes[place] for nodes in self._spans[step].values() if place < len(nodes)]
-        return parts + self._finished[step][: max(0, place + 1 - GLOO_THREADS)][-1:]
+        step, bucket = place = self._places[key]
+        computed = self._spans[step, GRADIENT][: self._layout['spans'][bucket]]
+        compressed = self._spans[step, COMPRESSION][: bucket + 1]
+        finished = self._finished[step][: max(0, bucket + 1 - self._layout['concurrent'])]
+        return [
+            nodes[-1] for nodes in (computed, compressed, finished, self._phases[place]) if nodes
+        ]
 
 
-def _bucket_places(tasks: Sequence[Task]) -> dict[Key, tuple[Key, int]]:
-    """Return the step and position of each collective, where a step has one per gradient span."""
+def _find_places(tasks: Sequence[Task], layout: Mapping[str, Any]) -> Iterator[tuple[Key, _Place]]:
+    """Yield the bucket of each collective, in the steps that have no other collectives."""
+    for step, intervals in _collectives_by_step(tasks).items():
+        remaining = list(layout['collectives'])
+        if len(intervals) != sum(remaining):
+            continue
+        # by unfinished bucket: when its previous phase ended
+        ready = {bucket: 0 for bucket, count in enumerate(remaining) if count}
+        for collective, (start, end) in sorted(intervals.items()):
+            bucket = next((b for b, time in ready.items() if time <= start), next(iter(ready)))
+            yield (step[0], collective), _Place(step, bucket)
+            ready[bucket] = end
+            remaining[bucket] -= 1
+            if not remaining[bucket]:
+                del ready[bucket]
+
+
+def _collectives_by_step(tasks: Sequence[Task]) -> dict[Key, dict[int, Interval]]:
+    """Return the time in which a device sent in each collective, by its latest gradient step."""
     spans = defaultdict[int, list[Task]](list)
+    sent = defaultdict[Key, list[Task]](list)
     for task in tasks:  # sorted by their end
         if task.operation == GRADIENT:
             spans[task.target].append(task)
-    collectives = defaultdict[Key, set[int]](set)
-    for task in tasks:
-        if task.notice >= 0:
-            earlier = bisect_right(spans[task.source], task.start, key=lambda span: span.end)
-            if earlier:
-                collectives[task.source, spans[task.source][earlier - 1].step].add(task.collective)
-    counts = Counter((span.target, span.step) for own in spans.values() for span in own)
-    return {
-        (step[0], collective): (step, place)
-        for step, numbers in collectives.items()
-        if len(numbers) == counts[step] > 1
-        for place, collective in enumerate(sorted(numbers))
-    }
+        elif task.collective >= 0:
+            sent[task.source, task.collective].append(task.until_departure)
+    by_step = defaultdict[Key, dict[int, Interval]](dict)
+    for (device, collective), messages in sent.items():
+        start = min(message.start for message in messages)
+        end = max(message.end for message in messages)
+        if earlier := bisect_right(spans[device], start, key=lambda span: span.end):
+            by_step[device, spans[device][earlier - 1].step][collective] = start, end
+    return by_step

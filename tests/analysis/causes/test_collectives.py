@@ -9,9 +9,14 @@ from analysis.reading.load import load
 pytestmark = pytest.mark.slow
 
 ROUNDS = 4
+LAYERED = {  # a layer's weight and bias are ready together, so a bucket can lack a span of its own
+    'learning': {'model': {'mlp': {'hidden': [32, 32]}}, 'simulate_as': None},
+    'link': {'bandwidth': '1 Mb/s'},
+}
+POWERSGD = {'buckets': 'layers', 'compression': [{'powersgd': {'rank': 1}}]}
 
 
-def split(folder, algorithm='ring', latency='20 ms', link=(), buckets=(), **cluster):
+def split(folder, algorithm='ring', latency='20 ms', link=(), buckets=(), learning=(), **cluster):
     """Six workers exchange 800 kB, and the last is *latency* away."""
     scenario = {
         'stop': {'rounds': ROUNDS},
@@ -29,6 +34,7 @@ def split(folder, algorithm='ring', latency='20 ms', link=(), buckets=(), **clus
             'optimizer': 'sgd',
             'batch_size': 8,
             'simulate_as': {'parameters': 200_000, 'flops': '1 Mflop'},
+            **dict(learning),
         },
         'training': {'all_reduce': {'algorithm': algorithm, **dict(buckets)}},
     }
@@ -56,12 +62,24 @@ def test_departures_and_notices_leave_no_time_unexplained(tmp_path, link, algori
     assert split(tmp_path, algorithm, link=link, messaging=messaging).fractions['wait'] < 1e-6
 
 
-@pytest.mark.parametrize('buckets', [{'bucket_cap_mb': 0.13}, {'buckets': 5}])
-@pytest.mark.parametrize(('latency', 'step'), [('10 ms', '0.2 s'), ('2 ms', '0.6 s')])
-def test_the_causes_hold_while_gloo_runs_two_buckets(tmp_path, buckets, latency, step):
+@pytest.mark.parametrize('messaging', ['lockstep', 'rendezvous'])
+@pytest.mark.parametrize(
+    ('buckets', 'model', 'latency', 'step'),
+    [
+        ({'bucket_cap_mb': 0.13}, {}, '10 ms', '0.2 s'),
+        ({'bucket_cap_mb': 0.13}, {}, '2 ms', '0.6 s'),
+        ({'buckets': 5}, {}, '10 ms', '0.2 s'),
+        ({'buckets': 5}, {}, '2 ms', '0.6 s'),
+        ({'bucket_cap_mb': 1e-5}, LAYERED, '10 ms', '0.6 s'),
+        ({'buckets': 4, 'compression': ['top_k']}, LAYERED, '10 ms', '0.6 s'),
+        (POWERSGD, LAYERED, '10 ms', '0.6 s'),
+    ],
+)
+def test_the_causes_hold_with_buckets(tmp_path, messaging, buckets, model, latency, step):
     settings = {
         'buckets': buckets,
-        'messaging': 'rendezvous',
+        **model,
+        'messaging': messaging,
         'latency': latency,
         'device': {'step_time': step},
     }

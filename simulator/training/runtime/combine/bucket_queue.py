@@ -4,10 +4,13 @@ from __future__ import annotations
 
 from collections.abc import Callable, Sequence
 from dataclasses import dataclass
-from typing import Any
+from typing import Any, Final
 
 from simulator.collectives.timed import Group
 from simulator.training.runtime.execution.work import Steps, Work, after_any, finished_work
+
+GLOO_THREADS: Final = 2
+"""The gradient buckets that are all-reduced at once under `rendezvous`, as in PyTorch's gloo."""
 
 
 @dataclass
