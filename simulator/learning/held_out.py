@@ -84,6 +84,7 @@ def naming_untrained_clients(data: Dataset, column: str | None, workers: int) ->
             raise
         trained = np.unique(data.columns[column])
         untrained = np.setdiff1d(data.test_columns[column], trained)
+        untrained = untrained[untrained != NO_OWNER]  # test files that belong to no site
         if not len(trained) < workers <= len(trained) + len(untrained):
             raise
         raise DataError(

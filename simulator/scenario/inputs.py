@@ -120,7 +120,10 @@ def without_folders(data: Any, shape: Shape = SHAPE) -> Any:
     if isinstance(data, Mapping):
         return {key: without_folders(value, shape.at(key)) for key, value in data.items()}
     if isinstance(data, list):
-        return [without_folders(value, shape.at(k)) for k, value in enumerate(data)]
+        items = [without_folders(value, shape.at(k)) for k, value in enumerate(data)]
+        if shape.takes_pattern and len(set(items)) < len(items):  # the folders name the sites
+            return ['/'.join(Path(path).parts[-2:]) for path in data]
+        return items
     return Path(data).name if shape.is_file and isinstance(data, str) else data
 
 

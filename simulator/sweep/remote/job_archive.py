@@ -37,6 +37,7 @@ def archive_of(job: Job, attempt: int = 1) -> bytes:
                 if file.is_file()
             }
         elif sources := _files_for(path, spec.seed):
+            folder = Path(folder, path.parent.name).as_posix()  # it may name a dataset's site
             places[str(path)] = f'{folder}/{sources[0].name}'
             files |= {f'{folder}/{source.name}': source.read_bytes() for source in sources}
     data = {

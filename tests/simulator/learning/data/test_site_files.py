@@ -128,13 +128,25 @@ def test_test_files_are_scaled_and_filled_by_the_training_rows(sites):
 
 @pytest.mark.parametrize(
     ('names', 'owners'),
-    [(['s10', 's1', 'new'], [2, 0, -1]), (['a', 'b', 'c'], [0, 1, 2]), (['a', 'b'], [])],
+    [
+        (['s10', 's1', 'new'], [2, 0, -1]),
+        (['s2_test', 'Test-s10', 's1.test'], [1, 2, 0]),
+        (['month1', 'month2', 'month10'], []),
+    ],
 )
-def test_a_test_file_belongs_to_the_site_of_its_name_or_position(sites, names, owners):
+def test_a_test_file_belongs_to_the_site_of_its_name(sites, names, owners):
     paths = [f'test/{name}.csv' for name in names]
     for path in paths:
         save(sites[0][:1], path)
-    assert list(csv(path=NAMES, test_path=paths, target='y').test_columns.get('file', [])) == owners
+    data = csv(path=NAMES, test_path=paths, target='y')
+    assert list(data.test_columns.get('file', [])) == owners
+    assert ('to no client' in str(data.notes)) == (min(owners, default=-1) < 0)
+
+
+def test_a_test_file_without_a_site_is_not_a_missing_client(sites):
+    save(sites[1], 'test/s2.csv')
+    with pytest.raises(bosphorus.BosphorusError, match='The dataset has 2 clients'):
+        run(path=NAMES[:2], test_path=['test/s2.csv', NAMES[2]])
 
 
 @pytest.mark.parametrize(
@@ -202,15 +214,17 @@ def test_every_file_counts_for_the_id_and_a_stored_run_keeps_its_files(sites):
     assert again.summary['test_loss'] == first.summary['test_loss']
 
 
-def test_a_remote_worker_gets_all_files_even_if_their_names_are_equal(sites, tmp_path):
+def test_folders_pair_files_of_equal_names_in_the_id_and_on_a_remote_worker(sites, tmp_path):
     for number, table in enumerate(sites):
         save(table, f'homes/{number}/train.csv')
-        save(table[: number + 1], f'homes/{number}/test.csv')
+        save(table[: number + 1], f'homes/{number + 1}/test.csv')
     study = scenario(path='homes/*/train.csv', test_path='homes/*/test.csv')
     Path('study.yaml').write_text(json.dumps(study))
     job = plan(load(Path('study.yaml')), Path('runs'), [])[0]
     ZipFile(BytesIO(archive_of(job))).extractall(tmp_path / 'worker')
+    Path('homes/1/test.csv').rename('homes/0/test.csv')
+    assert plan(load(Path('study.yaml')), Path('runs'), [])[0].folder != job.folder
     shutil.rmtree('homes')
     remote = job_in(tmp_path / 'worker')[0].spec.scenario.learning.data(None)
     assert np.bincount(remote.columns['file']).tolist() == [20, 40, 30]
-    assert remote.test_columns['file'].tolist() == [0, 1, 1, 2, 2, 2]
+    assert remote.test_columns['file'].tolist() == [1, 2, 2, -1, -1, -1]
