@@ -143,6 +143,8 @@ class Recorder:
             columns = _with_attempt_columns(columns)
             if self._thinning is not None:
                 columns = _subsample(columns, self._thinning)
+        elif table == 'nodes':  # programs written for format 6 pass no names
+            columns = {'name': '', **columns}
         writer.extend(columns)
         self.tick()
 

@@ -47,6 +47,7 @@ def test_names_from_a_file_stay_text_everywhere(tmp_path):
             {'unit': 'ms', 'measured': 'one_way'},
         ),
         ('device_table', 'device,latency\nOslo,1 ms\nRome,2 ms\n', {}),
+        ('device_table', 'id,name,latency\n0,Oslo,1 ms\n1,Rome,2 ms\n', {}),
     ],
 )
 def test_other_files_name_their_hosts(tmp_path, topology, text, options):

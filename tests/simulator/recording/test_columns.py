@@ -50,7 +50,8 @@ def test_strings_round_trip_in_every_input_form(texts, names):
     ],
 )
 def test_columns_that_do_not_fit_the_table_are_rejected(change, message):
-    given = {'node': [0, 1], 'kind': 'host', 'role': 'worker', 'x': 0.0, 'y': 0.0} | change
+    given = {'node': [0, 1], 'kind': 'host', 'role': 'worker', 'x': 0.0, 'y': 0.0, 'name': ''}
+    given |= change
     given = {name: value for name, value in given.items() if value is not None}
     with pytest.raises(ValueError, match=message):
-        columns_of(TABLES['nodes'], given, {'kind': Names(), 'role': Names()})
+        columns_of(TABLES['nodes'], given, {'kind': Names(), 'role': Names(), 'name': Names()})
