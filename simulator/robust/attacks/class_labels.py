@@ -32,14 +32,17 @@ def class_options(attack: Choice) -> dict[str, int | str]:
     return {name: attack.options[name] for name in names if attack.options[name] is not None}
 
 
-def with_positions(attack: Choice, labels: Sequence[str]) -> Choice:
+def with_positions(attack: Choice, labels: Sequence[str], classes: int) -> Choice:
     """Return *attack* with each label in its options replaced by its position in *labels*.
+
+    Without labels, the *classes* are labeled by their positions.
 
     Raises
     ------
     DataError
         If an option selects no class.
     """
+    labels = labels or [*map(str, range(classes))]
     positions = {}
     for name, value in class_options(attack).items():
         if isinstance(value, int):

@@ -11,10 +11,7 @@ import networkx as nx
 from simulator.cluster.failures.outages import resolve_nodes
 from simulator.diagnostics.errors import ScenarioError
 from simulator.registry import TrainingProperties
-from simulator.robust.attacks.class_labels import (
-    class_options,
-    with_positions,
-)
+from simulator.robust.attacks.class_labels import class_options, with_positions
 from simulator.scenario.build.datasets import dataset_of
 from simulator.scenario.schema import WORKER_ROLES, Adversaries, Byzantine, Scenario
 from simulator.seeds import Seeds
@@ -62,7 +59,8 @@ def _with_class_positions(attack: Choice, scenario: Scenario) -> Choice:
     has_labels = any(isinstance(value, str) for value in class_options(attack).values())
     if scenario.learning is None or not has_labels:
         return attack
-    return with_positions(attack, dataset_of(scenario.learning, scenario.seed).class_labels)
+    data = dataset_of(scenario.learning, scenario.seed)
+    return with_positions(attack, data.classes, data.task.outputs)
 
 
 def byzantine_workers(

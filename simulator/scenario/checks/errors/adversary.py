@@ -9,9 +9,7 @@ import networkx as nx
 from simulator.diagnostics.errors import DataError, ScenarioError
 from simulator.learning import Dataset
 from simulator.registry import AttackProperties
-from simulator.robust.attacks.class_labels import (
-    with_positions,
-)
+from simulator.robust.attacks.class_labels import with_positions
 from simulator.scenario.build.adversary import (
     configured_roles,
     roles_of,
@@ -163,7 +161,7 @@ def _attack_errors(
         task = data.task
         classes = task.outputs if task.labels else None
         try:
-            attack = with_positions(attack, data.class_labels) if task.labels else attack
+            attack = with_positions(attack, data.classes, classes) if classes else attack
         except DataError as error:
             yield str(error)
             return
