@@ -10,13 +10,13 @@ from analysis.metrics import curve
 from analysis.reading.load import Run
 from analysis.values.run_values import declared, has_lost_model
 from simulator.results.learning_rates import TOTAL_COSTS
-from simulator.results.measures import Target, target_of
+from simulator.results.measures import OUTPUT_SCORES, Target, target_of
 from simulator.units import Seconds, parse_quantity
 
 TOTALS: Final = frozenset(TOTAL_COSTS)
 """Metrics that grow with the length of a run."""
 
-FINAL_VALUES: Final = ('_accuracy', '_loss', '_perplexity', 'macro_f1')
+FINAL_VALUES: Final = ('_accuracy', '_loss', '_perplexity', 'macro_f1', *OUTPUT_SCORES)
 """The endings of the names of metrics that score the trained model."""
 
 LIMITS: Final = ('rounds', 'steps', 'epochs', 'time')

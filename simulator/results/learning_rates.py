@@ -84,5 +84,5 @@ def rewards_learning(by: str) -> bool:
     [True, True, False]
     """
     measure = measure_of(by)
-    is_score = measure.best == 'highest' or by.endswith(('_loss', '_perplexity'))
+    is_score = measure.best == 'highest' or by.endswith(('_loss', '_perplexity', 'rmse'))
     return measure.to_target or (bool(measure.data) and is_score)

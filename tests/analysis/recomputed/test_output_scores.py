@@ -160,3 +160,24 @@ def test_a_loss_target_in_the_wrong_unit_warns_and_the_advice_works():
 def test_the_report_says_if_the_majority_class_meets_the_target(sections, is_trivial):
     report = run('ill', **sections).report('report.md').read_text()
     assert ('majority class scores 0.900 and meets the target' in report) == is_trivial
+
+
+BATCHES = {'small': {'learning': {'batch_size': 8}}, 'large': {'learning': {'batch_size': 32}}}
+
+
+def test_the_score_that_stopped_the_runs_names_no_winner():
+    sections = {'evaluate': {'also': ['rmse']}, 'compare': {'by': 'rmse'}, 'variants': BATCHES}
+    results = run('cost', stop={'metric': {'rmse': 65}, 'rounds': 50}, **sections)
+    assert 'the value that stopped the runs' in results.headline
+
+
+def test_the_compared_score_is_plotted_as_a_curve():
+    results = run('ill', evaluate={'also': ['roc_auc']}, compare={'by': 'roc_auc'})
+    assert '![ROC AUC: by rounds]' in results.report('report.md').read_text()
+
+
+def test_a_search_follows_rmse_although_it_is_not_listed(tmp_path):
+    search = {'over': {'learning.optimizer.sgd.lr': [1e4, 0.001, 0.1]}}
+    results = run('cost', compare={'by': 'rmse'}, search=search)
+    assert results.runs[0].scenario['learning']['optimizer']['sgd']['lr'] == 0.1
+    assert 40 < pd.read_csv(next(tmp_path.rglob('search.csv')))['rmse'].min() < 65
