@@ -8,7 +8,7 @@ from contextlib import contextmanager
 import numpy as np
 
 from simulator.diagnostics.errors import DataError
-from simulator.diagnostics.notices import preview
+from simulator.diagnostics.notices import preview, warn
 from simulator.learning.arrays import freeze_array
 from simulator.learning.batches import Indices
 from simulator.learning.client_validation import NO_OWNER
@@ -64,6 +64,13 @@ def with_client_tests(data: Dataset, shards: Shards, column: str | None) -> Data
     for row, user in enumerate(data.test_columns[column].tolist()):
         if user in owners:
             rows[owners[user]].append(row)
+    if not any(rows) and np.all(data.test_columns[column] == NO_OWNER):
+        warn(
+            'No test file is named like a training file, so no client is tested on its own data. '
+            'Use names such as `east_train.csv` and `east_test.csv`, or set '
+            '`learning.client_test_fraction`.',
+            kind='no_client_tests',
+        )
     if len(owners) < sum(map(len, users)) or not any(rows):
         return data
     inputs, targets = data.test

@@ -129,7 +129,7 @@ def csv(
         classes=classes,
         columns=table.metadata(rows[~is_test]),
         test_columns=table.metadata(rows[is_test]) if test_split else NO_COLUMNS,
-        notes=(*encodings, *table.pairing_notes(), *warnings),
+        notes=(*encodings, *warnings),
     )
 
 

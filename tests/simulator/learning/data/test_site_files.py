@@ -131,7 +131,8 @@ def test_test_files_are_scaled_and_filled_by_the_training_rows(sites):
     [
         (['s10', 's1', 'new'], [2, 0, -1]),
         (['s2_test', 'Test-s10', 's1.test'], [1, 2, 0]),
-        (['month1', 'month2', 'month10'], []),
+        (['month1', 'month2', 'month10'], [-1, -1, -1]),
+        (['all'], []),
     ],
 )
 def test_a_test_file_belongs_to_the_site_of_its_name(sites, names, owners):
@@ -140,7 +141,8 @@ def test_a_test_file_belongs_to_the_site_of_its_name(sites, names, owners):
         save(sites[0][:1], path)
     data = csv(path=NAMES, test_path=paths, target='y')
     assert list(data.test_columns.get('file', [])) == owners
-    assert ('to no client' in str(data.notes)) == (min(owners, default=-1) < 0)
+    warnings = str(run(test_path=paths).summary.get('warnings'))
+    assert ('No test file is named like' in warnings) == (set(owners) == {-1})
 
 
 def test_a_test_file_without_a_site_is_not_a_missing_client(sites):
