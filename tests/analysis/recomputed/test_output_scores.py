@@ -87,7 +87,9 @@ def test_pytorch_modules_have_both_scores(table):
     evaluate = {'also': ['roc_auc', reference_auc]}
     summary = run('ill', learning={'model': nn.Linear(2, 2)}, evaluate=evaluate).runs[0].summary
     assert summary['roc_auc'] == pytest.approx(summary['reference_auc'])
-    summary = run('cost', learning={'model': (nn.Linear(2, 1), nn.MSELoss())}).runs[0].summary
+    learning = {'model': (nn.Linear(2, 1), nn.MSELoss())}
+    summary = run('cost', learning=learning, evaluate={'target_loss': 0.6}).runs[0].summary
+    assert 'standardized' not in str(summary.get('warnings'))  # predicting the mean scores 1
     expected = summary['test_loss'] ** 0.5 * table['cost'][:400].std(ddof=0)
     assert summary['rmse'] == pytest.approx(expected, rel=1e-5)
 
@@ -136,6 +138,7 @@ def test_a_custom_rmse_keeps_its_meaning():
 def test_a_loss_target_in_the_wrong_unit_warns_and_the_advice_works():
     results = run('cost', stop={'loss': 65, 'rounds': 50})
     assert '`stop.metric: {rmse: 65}`' in str(results.runs[0].summary['warnings'])
+    assert 'Caveat: The loss is that of standardized' in str(results)
     results = run('cost', stop={'metric': {'rmse': 65}, 'rounds': 50}, evaluate={'also': ['rmse']})
     summary = results.runs[0].summary
     assert 1 < summary['rounds'] < 50

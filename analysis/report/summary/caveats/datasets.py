@@ -39,6 +39,21 @@ def _trivial_target(run: Run) -> float | None:
     return None
 
 
+def loss_target_fits_scale(study: Study, _: object) -> Iterator[Phrase]:
+    """Point out a target loss that an untrained model meets on standardized targets."""
+    if any(all(map(_meets_loss_untrained, group.runs)) for group in study.groups):
+        yield compose(
+            'The loss is that of standardized targets, and met its target before training; for '
+            "the targets' own units, add `rmse` to `evaluate.also`, and set the target on it"
+        )
+
+
+def _meets_loss_untrained(run: Run) -> bool:
+    target = run_target(run)
+    is_scaled = target and target.figure == 'test_loss' and run.manifest.get('target_scales')
+    return bool(is_scaled) and run.summary.get('time_to_target') == 0
+
+
 def note_standardized_targets(study: Study) -> Phrase:
     """State that the losses are not in the units of the regression targets."""
     groups = [group for group in study.groups if group.first.manifest.get('target_scales')]
