@@ -419,7 +419,7 @@ vary: {seed: [1, 2]}
 def test_a_search_comes_before_the_runs_that_are_compared(place):
     (place / 'tuned.yaml').write_text(SEARCH)
     planned = json.loads(bosphorus('run', 'tuned.yaml', '--dry-run', '--json').stdout)
-    assert planned['trials'] == 4 + 1
+    assert planned['trials'] == 4 + 2
     result = bosphorus('run', 'tuned.yaml', '--no-report', '--json')
     assert result.exit_code == 0, result.output
     assert 'tuned: base: learning.optimizer.sgd.rate = ' in result.stderr
@@ -429,7 +429,7 @@ def test_a_search_comes_before_the_runs_that_are_compared(place):
     assert tuned[0] == tuned[1]
     rate = tuned[0]['values']['learning.optimizer.sgd.rate']
     assert f'lr: {rate}' in (place / runs[0]['folder'] / 'scenario.yaml').read_text()
-    assert len((place / 'runs/tuned/search.csv').read_text().splitlines()) == 1 + 5
+    assert len((place / 'runs/tuned/search.csv').read_text().splitlines()) == 1 + 6
     again = bosphorus('run', 'tuned.yaml', '--no-report')
     assert again.stderr.count('already finished') == again.stderr.count('finished')
     shown = bosphorus('report', 'runs/tuned')  # what was tried is not compared
