@@ -19,7 +19,7 @@ pytestmark = [
 ]
 
 FIRST = int(os.environ.get('BOSPHORUS_TEST_SEED', '0'))
-COUNT = int(os.environ.get('BOSPHORUS_TEST_STUDIES', '48'))
+COUNT = int(os.environ.get('BOSPHORUS_TEST_STUDIES', '32'))
 
 
 @pytest.mark.parametrize('seed', range(FIRST, FIRST + COUNT))

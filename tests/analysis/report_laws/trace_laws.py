@@ -31,6 +31,16 @@ def cost_to_target(run, by, target):
     }[by]
 
 
+def counted_seconds(run):
+    """Return the time of the finished rounds, and of an unfinished one that is already longer.
+
+    Without the latter, a run that waits for a timeout at `stop.time` would look fast.
+    """
+    rounds, total = run.table('rounds'), run.summary['simulated_seconds']
+    finished = rounds.end_ns.max() / 1e9
+    return total if total - finished >= finished / len(rounds) else finished
+
+
 def recompute(run, by, target):
     """Return a metric from the stored tables, or NaN without a completed round."""
     if by.endswith('_to_target'):
@@ -42,7 +52,7 @@ def recompute(run, by, target):
     )
     if rounds.empty:
         return np.nan
-    seconds = rounds.end_ns.max() / 1e9
+    seconds = counted_seconds(run)
     arrived = messages[(messages.delivered_ns >= 0) & (messages.bytes > 0)]
     counted = arrived[arrived.delivered_ns <= rounds.end_ns.max()]
     busiest = max(counted.groupby(side).bytes.sum().max() for side in ('source', 'target'))
@@ -117,15 +127,20 @@ def distances_are_paired_by_seed(screen):
             assert shows(text, distance, SLACK.get(screen.by, 0.002)), (name, distance)
 
 
+def round_time(run, *, to_target):
+    if not to_target:
+        return counted_seconds(run) / len(run.table('rounds'))
+    rounds = run.table('rounds')[: max(1, run.summary['rounds_to_target'])]
+    return rounds.end_ns.max() / 1e9 / len(rounds)
+
+
 def time_per_round_covers_finished_rounds(screen):
     if screen.settings.has_crash or screen.settings.swept or screen.by == 'time_per_round':
         return
     arrived = complete_values(screen) if screen.by.endswith('_to_target') else {}
     for name, runs in screen.runs.items():
         if (text := screen.cell(name, 'time per round'))[:1].isdigit():
-            key = 'rounds_to_target' if name in arrived else 'rounds'
-            tables = [run.table('rounds')[: max(1, run.summary[key])] for run in runs]
-            seconds = np.mean([rounds.end_ns.max() / 1e9 / len(rounds) for rounds in tables])
+            seconds = np.mean([round_time(run, to_target=name in arrived) for run in runs])
             assert shows(text, seconds, 0.05), (name, seconds)
 
 
