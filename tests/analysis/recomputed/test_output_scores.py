@@ -73,11 +73,15 @@ def test_roc_auc_matches_scikit_learn_on_the_tested_models(training, learning):
     assert summary['scopes']['roc_auc'] == summary['scopes']['test_loss']
 
 
-def test_clients_without_the_rare_class_are_left_out_with_a_warning():
+def test_clients_without_the_rare_class_are_left_out_with_a_warning(table):
+    for site, rows in enumerate([table[:80], table[80:160], *[table.query('ill == 0')] * 3]):
+        rows.to_csv(f'site{site}.csv', index=False)
+    data = {'csv': {'path': 'site*.csv', 'target': 'ill', 'drop': ['cost']}}
+    learning = {'data': data, 'partition': {'column': {'name': 'file'}}}
     evaluate = {'also': ['roc_auc', reference_auc]}
-    summary = run('ill', 'ditto', {'client_test_fraction': 0.08}, evaluate=evaluate).runs[0].summary
+    summary = run('ill', 'ditto', learning, evaluate=evaluate).runs[0].summary
     assert summary['roc_auc'] == pytest.approx(summary['reference_auc'])
-    assert '`roc_auc` leaves out' in str(summary['warnings'])
+    assert '`roc_auc` leaves out 3 of 5' in str(summary['warnings'])
 
 
 @pytest.mark.torch
