@@ -72,7 +72,7 @@ def _timeline(events: Events, period: float) -> Iterator[tuple[float, float]]:
 
 
 def _outage_windows(events: Events, period: float) -> Iterable[Window]:
-    """Return `_zero_windows`, as a list that `plan_outages` can read unless they repeat."""
+    """Return `_zero_windows`, as a list that `act` can plan with, unless they repeat."""
     windows = _zero_windows(events, period)
     return windows if period and any(value for _, value in events) else list(windows)
 

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Callable, Generator, Iterable, Iterator, Sequence
+from contextlib import suppress
 from functools import partial
 from itertools import pairwise
 from typing import Annotated, Any, TypeAlias
@@ -43,6 +44,8 @@ class Outage:
     def __init__(self, cluster: Cluster, device: int, *, crashes: bool = False):
         self._cluster, self._device, self._crashes = cluster, device, crashes
         self._links = links_of_device(cluster, device)
+        if type(self) is Outage:  # a subclass may take down something else
+            cluster.permanence.outages[self.begin, self.end] = self
 
     def begin(self) -> None:
         """Take the device down."""
@@ -99,8 +102,11 @@ def act(
 
     *targets* is what *begin* takes down: an `Outage`, or the indices of links. With it and a list
     of *times*, outages that continue each other forever count as permanent from the first one.
+    It is optional if *begin* and *end* are the methods of an `Outage`.
     """
     delay = 0.0
+    with suppress(TypeError):  # a callable object need not be hashable
+        targets = cluster.permanence.outages.get((begin, end), targets)
     if isinstance(targets, Outage):
         delay = targets._plan(times)  # noqa: SLF001 - not for plug-ins
     elif len(targets):

@@ -8,7 +8,7 @@ from __future__ import annotations
 
 import math
 from collections.abc import Callable, Iterable, Sequence
-from typing import NamedTuple, TypeAlias
+from typing import Any, NamedTuple, TypeAlias
 
 from simulator.cluster.engine.clock import Clock
 from simulator.cluster.failures.round_events import AfterRounds
@@ -32,12 +32,15 @@ class Permanence:
     ----------
     followers : dict
         The links that stay down for as long as another link is down, or a device is crashed.
+    outages : dict
+        Each `Outage` by its `begin` and `end`, for the plug-ins that pass no `targets` to `act`.
     warning : str
         The warning that an outage was found to be permanent after it began, if one was.
     """
 
     def __init__(self, clock: Clock):
         self.followers: dict[Target, list[int]] = {}
+        self.outages: dict[tuple[object, object], Any] = {}
         self.warning = ''
         self._clock = clock
         self._planned: dict[Target, list[tuple[Time, Time]]] = {}

@@ -4,6 +4,7 @@ The 15 timeouts are 0.2, 0.4, 0.8 and 1.6 s, and then 2 s each. A message is the
 after it was sent into a permanent outage.
 """
 
+from functools import partial
 from itertools import product
 from math import inf
 
@@ -23,10 +24,11 @@ def outage(kind, at, until=None, device=1):
     def custom(cluster, seeds):
         pause, times = Outage(cluster, device), [(at, until or inf)]
         windows = iter(times) if kind == 'iterator' else times
-        declared = {} if kind == 'undeclared' else {'targets': pause}
-        act(cluster, windows, pause.begin, pause.end, **declared)
+        begin = partial(pause.begin) if 'declared' in kind else pause.begin
+        declared = {'targets': pause} if kind == 'declared' else {}
+        act(cluster, windows, begin, pause.end, **declared)
 
-    if kind in ('custom', 'iterator', 'undeclared'):
+    if kind in ('custom', 'iterator', 'declared', 'undeclared'):
         return custom
     target = {'links': f'{device}-*'} if kind == 'link_down' else {'devices': device}
     start, end = (f'{time} s' if isinstance(time, int) else time for time in (at, until))
@@ -92,7 +94,7 @@ def test_a_restart_delay_can_close_a_gap(simulate, restart, expected):
     def crash(cluster, seeds):
         cluster.checkpointing = Checkpointing(save=1, restart=restart)
         down = Outage(cluster, 1, crashes=True)
-        act(cluster, [(1, 40)], down.begin, down.end, revives=True, targets=down)
+        act(cluster, [(1, 40)], down.begin, down.end, revives=True)
 
     assert last_attempt(simulate(crash, outage('link_down', 46))) == expected
 
@@ -117,6 +119,12 @@ def test_the_parts_can_hit_another_gpu_of_the_worker(simulate, kind):
     cluster = {'topology': {'gpu_nodes': {'nodes': 2, 'gpus_per_node': 2}}, 'worker_per_node': True}
     run = simulate(outage(kind, 1, 45, device=3), outage(kind, 40, device=3), cluster=cluster)
     assert last_attempt(run) == SENT + 25
+
+
+def test_a_fault_with_its_own_functions_declares_its_targets(simulate):
+    run = simulate(outage('link_down', 1, 45), outage('declared', 45))
+    assert last_attempt(run) == last_attempt(simulate(outage('link_down', 1)))
+    assert not late_drops(run)
 
 
 @pytest.mark.parametrize(
