@@ -334,6 +334,8 @@ LATE_CORRECTIONS = {
     'one peer': lambda w, x, own, mean, peer: w + (peer - own) / 2,
     'two terms': lambda w, x, own, mean, peer: w + mean - own,
     'own first': lambda w, x, own, mean, peer: w - own + mean,
+    'sum': lambda w, x, own, mean, peer: sum([w, mean, -own]),
+    'damped terms': lambda w, x, own, mean, peer: w - 0.5 * own + 0.5 * mean,
     'in the change': lambda w, x, own, mean, peer: x + (w - x - own + mean),
 }
 
