@@ -28,10 +28,37 @@ FIGURES = {
     'validation': plots.validation,
     'architecture': layers.architecture,
 }
+# Pictures that show rows of figures from the report of a shipped study, or of a page's example.
+STUDY_FIGURES = {
+    'attacks': ('start/attacks', [['updates-used']]),
+    'node-traffic': ('start/traffic', [['node-bytes', 'path'], ['matrix']]),
+    'traffic': ('start/latency', [['close-up', 'round-tail']]),
+}
+EXAMPLE_FIGURES = {
+    'tutorial-timeline': ('tutorial.md', 'straggler.yaml', [['gantt']]),
+    'tutorial-learning': ('tutorial.md', 'straggler.yaml', [['answer', 'path']]),
+    'federated': (
+        'guides/federated.md',
+        'fedavg.yaml',
+        [['answer', 'labels'], ['class-accuracy']],
+    ),
+    'krum': (
+        'guides/byzantine-benchmark.md',
+        'skewed.yaml',
+        [['updates-used'], ['labels', 'class-accuracy']],
+    ),
+}
 SCREENSHOTS = {
     'report': (screenshots.annotated_report, FOLDER / 'report.png'),
     'replay': (screenshots.replay, FOLDER / 'replay.png'),
-    'traffic': (screenshots.traffic, FOLDER / 'traffic.png'),
+    **{
+        name: (partial(screenshots.study_figures, *source), FOLDER / f'{name}.png')
+        for name, source in STUDY_FIGURES.items()
+    },
+    **{
+        name: (partial(screenshots.example_figures, *source), FOLDER / f'{name}.png')
+        for name, source in EXAMPLE_FIGURES.items()
+    },
     'scaling': (
         partial(screenshots.guide_report, 'scaling', parts=2, style=screenshots.FIGURES_ONLY),
         FOLDER / 'scaling.png',

@@ -23,6 +23,7 @@ OPTIONS = (
 FIRST_SCREEN = 'details.part { display: none; }'
 SMALL_TABLE = '#answer > .scroll table { zoom: 0.88; }'  # a picture cannot scroll to a last column
 FIGURES_ONLY = '#answer .pair ~ *, #answer > .scroll, #answer > .note, .notes { display: none; }'
+FIRST_PANELS = '#figure-updates-used .panel:nth-child(n + 4) { display: none; }'  # one row
 LABELS = {
     'h1': 'Question',
     '.headline': 'Answer',
@@ -57,17 +58,16 @@ def annotated_report(runs):
     )
 
 
-def traffic(runs):
-    """Return a figure of traffic beside one of latency, from the report of `start/latency`."""
-    page = bosphorus.run('start/latency', out=runs, progress=False).report(runs / 'latency.html')
-    html = page.read_text('utf-8')
-    figures = ''.join(
-        re.search(f'<figure id="figure-{key}">.*?</figure>', html, re.DOTALL)[0]
-        for key in ('close-up', 'round-tail')
-    )
-    head = html.partition('<main>')[0]
-    page.write_text(f'{head}<main><div class="pair">{figures}</div></main>', encoding='utf-8')
-    return _screenshot(page, 'main { max-width: none; padding: 1rem 1.5rem; }')
+def study_figures(study, rows, runs):
+    """Return figures from the report of a shipped *study*. Each of the *rows* lists figure keys."""
+    results = bosphorus.run(study, out=runs, progress=False)
+    return _figures(results.report(runs / study / 'report.html'), rows)
+
+
+def example_figures(page, name, rows, runs):
+    """Return *rows* of figures from the report on the scenario that a *page* saves as *name*."""
+    [block] = [block for block in blocks(DOCS / page) if block.directives.get('file') == name]
+    return _figures(_report_on(block.code, runs / name), rows)
 
 
 def replay(runs):
@@ -81,6 +81,23 @@ def save(image, file):
     image.quantize(128, Image.Quantize.FASTOCTREE).save(file, optimize=True)
 
 
+def _figures(report, rows):
+    """Render only the figures of a *report* whose keys are in *rows*, side by side in each row."""
+    html = report.read_text('utf-8')
+    body = ''
+    for keys in rows:
+        figures = ''.join(
+            re.search(f'<figure id="figure-{key}">.*?</figure>', html, re.DOTALL)[0] for key in keys
+        )
+        body += f'<div class="pair">{figures}</div>'
+    head = html.partition('<main>')[0]
+    tail = html.partition('</main>')[2]  # its script selects one axis of each curve
+    page = report.with_name('figures.html')
+    page.write_text(f'{head}<main>{body}</main>{tail}', encoding='utf-8')
+    return _screenshot(page, 'main { max-width: none; padding: 1rem 1.5rem; }' + FIRST_PANELS)
+
+
+@cache
 def _report_on(scenario, file, *, what_if=False):
     """Save the text of a *scenario* as *file*, run it, and return the path of its report."""
     file.write_text(scenario, encoding='utf-8')
