@@ -98,7 +98,7 @@ def draw_named_figure(study: Study, name: str, ax: Axes | None) -> Axes:
         figure = figure._replace(title=f'{figure.title} ({len(shown)} of {total} variants)')
     if ax is None:
         with use_report_style():
-            return _draw_on_new_canvas(figure)
+            return draw_on_new_canvas(figure)
     if len(figure.panels) > 1:
         raise BosphorusError(
             f'plot: The figure {name!r} has {len(figure.panels)} panels, but `ax` takes one. Omit '
@@ -107,7 +107,7 @@ def draw_named_figure(study: Study, name: str, ax: Axes | None) -> Axes:
     return _draw_panel(ax, figure, figure.panels[0])
 
 
-def _draw_on_new_canvas(figure: Figure) -> Axes:
+def draw_on_new_canvas(figure: Figure) -> Axes:
     """Draw all panels of a figure with its title, legend and caption."""
     import matplotlib.pyplot as plt
 

@@ -68,6 +68,19 @@ def test_an_entry_has_its_cause_and_is_read_back(gallery, tmp_path, monkeypatch)
     assert gallery['stored_results']() == {'gossip/graphs': result}
 
 
+@pytest.mark.slow
+def test_the_starter_on_attacks_shows_the_updates_used(gallery, tmp_path, monkeypatch):
+    monkeypatch.setitem(gallery['update'].__globals__, 'FOLDER', tmp_path)
+    attacked = {
+        'stop': {'rounds': 2},
+        'adversary': {'workers': {'count': 1, 'attack': 'zero'}},
+        'vary': {'seed': [1]},
+    }
+    bosphorus.run(SLOW_LINKS | attacked | {'compare': {}}, out=tmp_path / 'runs', progress=False)
+    result = gallery['_result']('start/attacks', Study.of(load(tmp_path / 'runs')))
+    assert '(start-attacks.webp)\n\n*Updates used.' in result
+
+
 def test_no_legend_is_repeated_in_many_captions():
     captions = re.findall(r'\.webp\)\n\n\*(.+)\.\*', ''.join(stored_pages().values()))
     sentences = [sentence for caption in captions for sentence in caption.split('. ')]

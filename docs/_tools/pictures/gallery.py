@@ -11,6 +11,7 @@ import tempfile
 from itertools import chain, groupby
 from pathlib import Path
 
+import matplotlib.pyplot as plt
 from markupsafe import Markup
 from PIL import Image
 from ruamel.yaml import YAML
@@ -21,6 +22,8 @@ from analysis.reading.load import load
 from analysis.report.figures.details import details
 from analysis.report.figures.first_screen import result_figure
 from analysis.report.figures.main_figure import answer
+from analysis.report.figures.usage import UPDATES_USED, usage_figure
+from analysis.report.notebook import draw_on_new_canvas
 from analysis.report.render.escaping import fragments
 from analysis.report.render.files import standalone
 from analysis.report.render.page import brief
@@ -123,6 +126,7 @@ PREREQUISITES = {
     'models/fine_tuning': ['models/pre_training'],
     'models/distillation': ['models/pre_training', 'models/fine_tuning'],
 }
+SHOWING_UPDATES = ('start/attacks',)  # in place of the main figure
 DPI = 126
 COLORS = 128
 COLUMNS = 2  # of a figure with several panels
@@ -265,6 +269,8 @@ def _result(name, study):
     """Draw a study's main figure, and return its answer, cause and figure as Markdown."""
     summary = brief(study)
     figure = result_figure(study, lambda: chain(*details(study).values())) or answer(study)
+    if name in SHOWING_UPDATES:
+        figure = usage_figure(study)
     file = _picture(name)
     _draw(figure).quantize(COLORS, Image.Quantize.MEDIANCUT).save(file, lossless=True, method=6)
     notices = [line for line in summary.notice.splitlines() if line != margin_notice(study)]
@@ -298,18 +304,24 @@ def _description(study, figure):
 
 def _draw(figure):
     """Return a figure as one image. Of panels with alternative x axes, it has the first."""
-    images = []
-    for panel in figure.panels[:1] if figure.panels[0].axis else figure.panels:
-        buffer = io.BytesIO()
-        with use_report_style():
-            standalone(figure, panel).savefig(buffer, format='png', dpi=DPI, facecolor='white')
-        images.append(Image.open(buffer).convert('RGB'))
+    panels = figure.panels[:1] if figure.panels[0].axis else figure.panels
+    with use_report_style():
+        if figure.key == UPDATES_USED:  # its many panels share one legend
+            return _rasterize(draw_on_new_canvas(figure._replace(caption='')).figure)
+        images = [_rasterize(standalone(figure, panel)) for panel in panels]
     width, height = (max(sizes) for sizes in zip(*(image.size for image in images), strict=True))
     columns = min(COLUMNS, len(images))
     sheet = Image.new('RGB', (width * columns, height * -(-len(images) // columns)), 'white')
     for index, image in enumerate(images):
         sheet.paste(image, (width * (index % columns), height * (index // columns)))
     return sheet
+
+
+def _rasterize(canvas):
+    buffer = io.BytesIO()
+    canvas.savefig(buffer, format='png', dpi=DPI, facecolor='white')
+    plt.close(canvas)
+    return Image.open(buffer).convert('RGB')
 
 
 def _markdown(sentence):
