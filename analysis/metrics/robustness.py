@@ -65,7 +65,8 @@ def attacking_roles(run: Run) -> list[Mapping[str, Any]]:
 
 def has_robust_rule(run: Run) -> bool:
     """Return whether a run has a rule other than the mean, or the weighted mean of gossip."""
-    return not {*(aggregation(run) or ())} <= {'mean', 'weighted'}
+    is_configured = not {*(aggregation(run) or ())} <= {'mean', 'weighted'}
+    return is_configured or bool(run.manifest.get('robust_rule'))  # a program can pass its own
 
 
 def is_undefended(run: Run) -> bool:

@@ -48,7 +48,7 @@ class UpdateBins:
         """Return the table of a run of *rounds* rounds, with the counts in multiples of *unit*."""
         self._fold(rounds)
         sums = self._sums[: -(-rounds // self._width)]  # a crash may have rolled rounds back
-        numbers, bins = sums[..., 0].T.nonzero()
+        numbers, bins = sums[..., 0].T.round(6).nonzero()  # discarded fractions leave a residue
         counts = sums[bins, numbers].clip(min=0) / unit  # overlapping slices may be rejected twice
         return {
             'node': np.array(self._workers)[numbers],

@@ -142,6 +142,51 @@ def test_an_asynchronous_server_counts_arrivals_and_has_no_angle(simulate):
     assert stored.rows('aggregate_angle').empty
 
 
+CHECKPOINTED = {
+    'cluster.topology': {'gpu_nodes': {'workers': 2 * WORKERS, 'gpus_per_node': 2}},
+    'cluster.device': 'a100_80gb',
+    'learning.simulate_as': 'gpt2',
+    'learning.model': 'mlp',
+    'parallelism': {'data': 2, 'global_batch_size': 48},
+    'checkpoint': {'every': '8 steps', 'save': '1 us', 'restart': '1 s'},
+}
+THREE_SERVERS = {'cluster.topology.star.servers': 3}
+
+
+@algorithm
+def two_steps(node):
+    """Take two steps per round, so that a crash can fall between them."""
+    for _ in node.rounds():
+        for _ in range(2):
+            node.apply((yield node.all_reduce((yield node.gradient(node.model)))))
+
+
+@pytest.mark.parametrize(
+    ('training', 'settings', 'devices', 'progress'),
+    [
+        ({'all_reduce': {'aggregation': RULE}}, CHECKPOINTED, '*', 15.5),
+        ('gossip', CHECKPOINTED, '*', 15.5),
+        (two_steps, attack(1), 0, 3.75),
+        ({'parameter_server': {'shards': 2, 'replicas': 1}}, THREE_SERVERS, WORKERS, 4.01),
+        (
+            {'parameter_server': {'aggregation': RULE, 'shards': 1, 'replicas': 1}},
+            THREE_SERVERS | attack(0.1),
+            WORKERS,
+            4.01,
+        ),
+    ],
+)
+def test_a_repeated_round_counts_once(simulate, training, settings, devices, progress):
+    """With full batches, the repeated rounds equal those of a run without the crash."""
+    settings = settings | {'stop.rounds': 17}
+    usual = simulate(training, settings)
+    expected, seconds = usual.table('updates'), usual.summary['simulated_seconds']
+    crash = {'devices': devices, 'at': f'{seconds * progress / 17} s', 'until': f'{seconds} s'}
+    crashed = simulate(training, settings | {'cluster.faults': [{'churn': crash}]})
+    assert crashed.summary['simulated_seconds'] > seconds
+    pd.testing.assert_frame_equal(crashed.table('updates'), expected)
+
+
 def test_late_updates_do_not_count(simulate):
     stored = simulate({'parameter_server': {'sync': {'backup': {'wait_for': 5}}}}, STRAGGLER)
     assert (counts_of(stored)[..., 0] == [0, 1, 1, 1, 1, 1]).all()

@@ -72,6 +72,15 @@ class Failover:
         detection = self._cluster.clock.timeout(self._settings.failover)
         detection.callbacks.append(lambda _: self._take_over(node))
 
+    def restorable_rounds(self) -> list[int]:
+        """Return the rounds from which a crashed server could continue."""
+        return [
+            snapshot.round
+            for device, copies in self._copies.items()
+            for server, snapshot in copies.items()
+            if device != self._roster.nodes[server].device  # that copy would crash with it
+        ]
+
     def _replica_devices(self, node: NodeState) -> list[int]:
         servers = self._experiment.servers
         index = servers.index(node.device)
@@ -105,5 +114,9 @@ class Failover:
         snapshot.restore(node)
         live = [peer for peer in self._roster.nodes.values() if peer.is_running or peer.model]
         self._lifecycle.interrupt(live)
+        if not self._cluster.is_asynchronous:  # otherwise the run's rounds go on
+            for hook in self._experiment.scoreboard.hooks.rolled_back:
+                for server in self.servers:
+                    hook(server.round, server)
         for peer in live:
             self._lifecycle.start(peer)
