@@ -12,10 +12,13 @@ from matplotlib.axes import Axes
 from analysis.arrangement.groups import Group
 from analysis.figures.marks import mark
 from analysis.figures.style import MUTED, VARIANT_COLOURS, look
-from analysis.metrics.curves import curve, curve_points
-from analysis.metrics.events import Event, scheduled_events, unscheduled_outages
-from analysis.metrics.robustness import attacking_roles
-from analysis.reading.load import Run
+from analysis.metrics.events import (
+    Event,
+    attack_spans,
+    locate_event,
+    scheduled_events,
+    unscheduled_outages,
+)
 
 MAX_EVENTS: Final = 6
 """Number of events per variant above which their marks would hide the curves."""
@@ -37,7 +40,8 @@ def mark_events(ax: Axes, groups: Sequence[Group], x: str) -> None:
     by_event: dict[Event, dict[Group, float]] = {}
     for group in groups:
         for event in _events(group):
-            if places := [p for run in group.runs if (p := _position(run, event, x)) is not None]:
+            located = (locate_event(run, event, x) for run in group.runs)
+            if places := [place for place in located if place is not None]:
                 by_event.setdefault(event, {})[group] = fmean(places)
     labeled: list[float] = []
     for event, by_group in by_event.items():
@@ -53,26 +57,6 @@ def mark_events(ax: Axes, groups: Sequence[Group], x: str) -> None:
         if all(abs(min(fractions) - other) > _LABEL_WIDTH for other in labeled):
             labeled.append(min(fractions))
             _label(ax, event.noun, first)
-
-
-def attack_spans(run: Run, x: str) -> list[tuple[float, float]]:
-    """Return the start and the end of each attack on the axis *x*.
-
-    An attack without `from` and `until` is left out, because it would only tint the figure.
-    """
-    spans = []
-    for role in attacking_roles(run):
-        bounds = [
-            next((Event('attack', at, unit) for unit, at in (role.get(key) or {}).items()), None)
-            for key in ('from', 'until')
-        ]
-        if not any(bound and bound.start for bound in bounds) or x not in curve(run):
-            continue
-        start = _position(run, bounds[0], x) if bounds[0] else 0.0
-        end = _position(run, bounds[1], x) if bounds[1] else None
-        if start is not None:
-            spans.append((start, float(curve(run)[x].max()) if end is None else end))
-    return [*dict.fromkeys(spans)]
 
 
 def _shade_attacks(ax: Axes, groups: Sequence[Group], x: str) -> None:
@@ -113,16 +97,6 @@ def _events(group: Group) -> list[Event]:
     scheduled = scheduled_events(group.first)[:MAX_EVENTS]
     times = {event.start for event in scheduled}
     return scheduled + [e for e in shared if len(shared) <= MAX_EVENTS and e.start not in times]
-
-
-def _position(run: Run, event: Event, x: str) -> float | None:
-    """Convert the start of an event to the axis *x*, or return None if the run ended before it."""
-    if x not in curve(run):
-        return None
-    points = curve_points(curve(run), event.unit, x)
-    if not len(points) or event.start >= points[-1, 0]:
-        return None
-    return float(np.interp(event.start, *points.T))
 
 
 def _fraction(ax: Axes, place: float) -> float:

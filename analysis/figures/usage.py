@@ -10,9 +10,10 @@ from matplotlib.axes import Axes
 from numpy.typing import NDArray
 
 from analysis.figures.cells import bare_axes, tint
-from analysis.figures.events import ATTACK_COLOR, ATTACK_OPACITY, attack_spans
+from analysis.figures.events import ATTACK_COLOR, ATTACK_OPACITY
 from analysis.figures.style import ACTIVITY_COLOURS, INK, MUTED, RULE, USE_COLOURS, measure
 from analysis.metrics.curves import curve_before_divergence, curve_points, has_diverged
+from analysis.metrics.events import attack_spans
 from analysis.metrics.robustness import has_robust_rule
 from analysis.metrics.usage import Floats, Usage, reports_selection, usage
 from analysis.reading.load import Run

@@ -5,9 +5,11 @@ from __future__ import annotations
 from collections.abc import Iterator
 
 from analysis.metrics.clients import deltas
+from analysis.metrics.dips import RECOVERED
 from analysis.ranking.measures import applies
 from analysis.ranking.statistics import SEEDS
 from analysis.report.study import Study
+from analysis.report.tables.columns import RECOVERY
 from analysis.report.tables.results import Table, shown_conditions, shows_epsilon
 from analysis.wording.text import at_delta
 from simulator.results.measures import METRICS
@@ -31,6 +33,8 @@ def _scope(study: Study, table: Table) -> Iterator[str]:
     subjects = {measure.subject.heading for measure in METRICS.values() if measure.subject}
     if design.worst and subjects.intersection(table.head):
         yield 'Measurements of a rule are under its worst attack.'
+    if RECOVERY in (*table.head, *table.below):
+        yield f"Recovery: from the attack's end to within {RECOVERED} of the accuracy before it."
     if shows_epsilon(study):
         yield f'Epsilon (ε) is reported{at_delta(deltas(study.groups))}.'
     if criterion.averaged and criterion.by in ('final_accuracy', 'worst_accuracy'):

@@ -118,6 +118,13 @@ def test_a_comparison_ranks_the_highest_first(run):
     assert 'macro F1' in repr(results)
 
 
+@pytest.mark.parametrize('by', ['time_to_target', 'final_accuracy'])
+def test_a_target_is_named_in_the_result_and_beside_it(run, by):
+    evaluate = {'also': ['macro_f1'], 'target': {'macro_f1': 0.3}}
+    results = run({'evaluate': evaluate, 'compare': {'by': by}})
+    assert 'time to a macro F1 score of 0.3' in results._repr_html_()
+
+
 def macro_f1(view):
     """Take the name of a built-in measure."""
     return 7.0

@@ -199,3 +199,51 @@ def test_the_texts_of_a_notebook_figure_fit_and_do_not_overlap(simulate):
         written = [child for child in ax.get_children() if isinstance(child, Text)]
         boxes = [text.get_window_extent().padded(-1) for text in written if text.get_text()]
         assert all(box.count_overlaps(boxes) == 1 for box in boxes)
+
+
+def test_a_defense_outside_the_scenarios_rule_is_not_said_to_use_the_attacks(simulate):
+    variants = {
+        'clipped slices': {'training': {'btard': {'validators': 0}}},
+        'median in the cloud': {
+            'training': {'hierarchical_fedavg': {'cloud_aggregation': 'median'}},
+            'cluster': {'topology': {'star': {'workers': 10, 'servers': 6}}},
+        },
+    }
+    results = simulate(stop={'rounds': 2}, adversary={'workers': FLIP}, variants=variants)
+    for ax in results.plot(figure='updates_used').figure.axes:
+        assert painted(ax, 'attack received')
+        assert not painted(ax, 'attack used')
+
+
+def test_the_table_has_the_depth_of_a_dip_and_the_rounds_to_recover(simulate):
+    attack = {'nodes': [2, 5], 'attack': {'sign_flip': {'factor': 8}}}
+    results = simulate(
+        stop={'rounds': 50},
+        adversary={'workers': attack | {'from': '20 rounds', 'until': '26 rounds'}},
+        variants={
+            'mean': {},
+            'defended': server(aggregation='multi_krum'),
+            'short': {'stop': {'rounds': 28}},
+        },
+    )
+    table = report(results).table
+    cells = {row.name: dict(zip(table.head, row.cells, strict=True)) for row in table.rows}
+    curve = results.curves().query('variant == "mean"').set_index('rounds').test_accuracy.dropna()
+    recovered = curve.loc[26:].ge(curve[20] - 0.02).idxmax()
+    assert cells['mean']['lowest accuracy since attack'].value.mean == curve.loc[21:].min()
+    assert cells['mean']['rounds to recover'].value.mean == recovered - 26 > 2
+    assert cells['defended']['rounds to recover'].text == '0'
+    assert cells['short']['rounds to recover'].text == 'over 2'
+
+
+def test_a_grid_of_scores_under_attack_has_the_time_per_round(simulate):
+    results = simulate(
+        stop={'rounds': 2},
+        adversary={'workers': FLIP},
+        variants={rule: server(aggregation=rule) for rule in ('mean', 'median')},
+        vary={'cluster.device.step_time': ['2 s', '3 s']},
+        compare={'by': 'final_accuracy'},
+    )
+    table = report(results).table
+    times = [cell.below[table.below.index('time per round')] for cell in table.rows[0].cells]
+    assert [float(text.split()[0]) for text in times] == [2, 3]
