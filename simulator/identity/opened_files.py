@@ -88,6 +88,28 @@ def reporting_reads(
         _listeners.remove(entry)
 
 
+@contextmanager
+def collecting_import_reads(files: Iterable[str]) -> Iterator[list[tuple[str, str]]]:
+    """Collect the kind and path of each access that Python *files* make as they are imported.
+
+    Lookups are seen only inside `observing_lookups`.
+    """
+    accesses: list[tuple[str, str]] = []
+    modules = {(file, '<module>') for file in files}
+    for module in modules:
+        _install_hook()
+        _reads[module] = {}
+    try:
+        with reporting_reads(modules, lambda kind, path, _: accesses.append((kind, path))):
+            yield accesses
+    finally:
+        for module in modules:
+            del _reads[module]
+        for thread, starter in list(_starters.items()):
+            if starter in modules:
+                del _starters[thread]
+
+
 @cache
 def _install_hook() -> None:
     sys.addaudithook(_audit)  # it cannot be removed

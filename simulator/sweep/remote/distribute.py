@@ -198,7 +198,7 @@ class _Tasks:
                 job, attempts, f'The run could not start on {result["worker"]}: {cause}'
             )
         outcome = _adopt(job, result, attempts)
-        unsent = folders.unsent(job.folder)
+        unsent = folders.unsent(job.folder, result['lacking'])
         if outcome.error:
             with suppress(RunFolderError):
                 if stored := read_manifest(job.folder).get('error'):

@@ -6,10 +6,12 @@ import os
 import pickle
 from collections.abc import Mapping
 from dataclasses import asdict, replace
+from hashlib import sha256
 from pathlib import Path
 from typing import Any
 
 from simulator.diagnostics.errors import DataError
+from simulator.files.digests import content_digests
 from simulator.recording import Identity
 from simulator.scenario import RunSpec
 from simulator.scenario.build.model_files import MODEL, find_model_file
@@ -76,17 +78,37 @@ def _files_for(path: Path, seed: int) -> list[Path]:
     return [file, *(other for name in names if (other := file.with_name(name)).is_file())]
 
 
-def job_in(place: Path) -> tuple[Job, int]:
+def job_in(place: Path, store: Path | None = None) -> tuple[Job, int]:
     """Load a job and its attempt number from an unpacked job archive.
 
-    Plug-ins must already be installed. The run's folder is ``place/folder``.
+    Plug-ins must already be installed. The run's folder is ``place/folder``. The input files
+    move to the folder *store*, if one is given, where later jobs find them under the same paths.
     """
     data = pickle.loads((place / JOB).read_bytes())  # noqa: S301 - written by `archive_of`
-    places = {name: str(place / relative) for name, relative in data['places'].items()}
+    places = {}
+    for name, relative in data['places'].items():
+        _, number, *inside = Path(relative).parts
+        folder = place / FILES / number
+        if store is not None:
+            folder = _store_input(folder, name, store)
+        places[name] = str(folder.joinpath(*inside))
     spec = RunSpec.of(_relocate_paths(data['resolved'], places), data['variant'], data['vary'])
     identity = Identity(**data['identity'])
     job = Job(spec, place / 'folder', identity, data['fingerprint'], data['observed'])
     return replace(job, device=data['device']), data['attempt']
+
+
+def _store_input(folder: Path, name: str, store: Path) -> Path:
+    """Move the *folder* of the input *name* to *store* unless it is there, and return its place.
+
+    With new paths for each run, a cache of ours or of a plug-in would keep one copy per run.
+    """
+    digests = content_digests(sorted(folder.rglob('*')))
+    contents = {os.path.relpath(path, folder): digest for path, digest in digests.items()}
+    stored = store / sha256(ascii((name, contents)).encode()).hexdigest()[:16]
+    if contents and not stored.exists():
+        folder.rename(stored)
+    return stored
 
 
 def _relocate_paths(data: Any, places: Mapping[str, str], shape: Shape = SHAPE) -> Any:

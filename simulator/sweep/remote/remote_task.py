@@ -113,9 +113,10 @@ class _Process:
             folders = [str(home), os.environ.get('PYTHONPATH', '')]
             environment['PYTHONPATH'] = os.pathsep.join(filter(None, folders))
         self._log = tempfile.TemporaryFile(buffering=0, dir=worker.local_directory)  # noqa: SIM115
+        self._inputs = tempfile.mkdtemp(prefix='bosphorus-inputs-', dir=worker.local_directory)
         # It exits when its stdin closes, and so also when the worker dies.
         self._child: Any = subprocess.Popen(
-            [sys.executable, '-P', '-m', 'simulator.sweep.remote.run_job'],
+            [sys.executable, '-P', '-m', 'simulator.sweep.remote.run_job', self._inputs],
             stdin=subprocess.PIPE,
             stdout=subprocess.PIPE,
             stderr=self._log,
@@ -156,6 +157,7 @@ class _Process:
             self._child.wait(0 if self._key else EXIT_SECONDS)
         self._child.kill()
         self._child.wait()
+        shutil.rmtree(self._inputs, ignore_errors=True)
 
     def _watch(self) -> None:
         """End the process when the client has left, because Dask cannot stop a running task."""

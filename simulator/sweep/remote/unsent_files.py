@@ -35,11 +35,11 @@ class PluginFolders:
             text = text.replace(remote, local)
         return text
 
-    def unsent(self, run: Path) -> list[str]:
-        """Return the local files and folders that the stored *run* wanted and did not get."""
+    def unsent(self, run: Path, on_import: Sequence[str]) -> list[str]:
+        """Return the local paths that were lacking in the stored *run*, or *on_import*."""
         # A plug-in's folder exists on the worker, but a listing shows only its code.
         listed = [path for path, _ in logged_files(run) if str(Path(path)) in self._local]
-        wanted = dict.fromkeys(map(self.localize, [*missing_paths(run), *listed]))
+        wanted = dict.fromkeys(map(self.localize, [*missing_paths(run), *listed, *on_import]))
         return [path for path in wanted if os.access(path, os.F_OK)]
 
     def explain(self, error: str, unsent: Sequence[str] = ()) -> str:

@@ -25,6 +25,7 @@ SCENARIO = {
 
 PLUGIN = """
 import os
+from functools import cache
 from pathlib import Path
 import numpy as np
 import pyarrow.csv
@@ -37,8 +38,13 @@ def prints(vectors):
     print('aggregating', end=';')
     return vectors[0]
 
+@cache
+def read_factor(path):
+    print('reading', end=';')
+    return float(Path(path).read_text())
+
 def named(vectors, *, path: InputFile):
-    return vectors[0] * float(Path(path).read_text())
+    return vectors[0] * read_factor(path)
 
 def beside(vectors):
     return vectors[0] * float(np.loadtxt(Path(__file__).parent / 'factor.csv'))
@@ -67,7 +73,16 @@ def cluster():
 
 
 @pytest.fixture
-def run(cluster, tmp_path, monkeypatch):
+def remote_task(monkeypatch):
+    """Keep idle processes, because one may wait long for the other on a busy machine."""
+    module = session._portable_module()
+    module.IDLE_SECONDS = 3600
+    monkeypatch.setattr(session, '_portable_module', lambda: module)
+    return module
+
+
+@pytest.fixture
+def run(cluster, remote_task, tmp_path, monkeypatch):
     monkeypatch.chdir(tmp_path)
     Path('rules.py').write_text(PLUGIN)
     Path('factor.csv').write_text('0.5\n')
@@ -174,10 +189,8 @@ def test_an_interrupt_keeps_the_runs_that_were_not_yet_fetched(run, monkeypatch)
     assert [manifest['status'] for manifest in manifests()] == ['finished'] * 3
 
 
-def test_a_process_ends_by_itself_if_its_client_vanishes(run, cluster, monkeypatch):
-    remote_task = session._portable_module()
+def test_a_process_ends_by_itself_if_its_client_vanishes(run, cluster, remote_task, monkeypatch):
     remote_task.IDLE_SECONDS = 1
-    monkeypatch.setattr(session, '_portable_module', lambda: remote_task)
     monkeypatch.setattr(session.Session, 'close', lambda _: None)
 
     assert not run({}).failed
@@ -210,13 +223,32 @@ def test_a_file_that_is_read_on_import_is_not_blamed_on_the_installation(run):
     assert 'Install' not in str(caught.value)
 
 
-def test_runs_with_an_input_file_match_local_ones_and_are_reused(run, lasting):
-    study = with_rule({'named': {'path': 'factor.csv'}}) | {'vary': {'seed': range(3)}}
+def test_a_file_that_is_looked_for_on_import_gets_a_warning(run, capsys):
+    Path('settings.py').write_text(
+        "from pathlib import Path\nNAMES = 'nowhere.csv', 'rules.py', 'factor.csv'\n"
+        'FOUND = [Path(__file__).resolve().with_name(name).exists() for name in NAMES]'
+    )
+    Path('rules.py').write_text(f'import settings\n{PLUGIN}')
+
+    assert not run(with_rule('prints'), plugins=['rules.py']).failed
+
+    assert f'looked for {Path("factor.csv").resolve()}, which' in capsys.readouterr().err
+
+
+def test_input_files_are_read_once_per_process_and_their_runs_are_reused(run, lasting, capsys):
+    Path('other').mkdir()
+    Path('other/factor.csv').write_text('0.7\n')
+    paths = {'first': 'factor.csv', 'second': 'other/factor.csv'}
+    variants = {name: with_rule({'named': {'path': path}}) for name, path in paths.items()}
+    study = {'variants': variants, 'vary': {'seed': range(3)}}
 
     remote = run(study, plugins=['rules.py'])
+    printed = capsys.readouterr().err
     before = manifests()
     run(study, plugins=['rules.py'])
     local = bosphorus.run(SCENARIO | study, plugins=['rules.py'], out='here')
 
+    assert 2 <= printed.count('reading;') <= 4
+    assert 'not sent' not in printed
     assert manifests() == before
     assert [*map(lasting, remote.folders)] == [*map(lasting, local.folders)]
