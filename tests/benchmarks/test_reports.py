@@ -66,7 +66,8 @@ def traffic(seed):
         'source': np.where(up, worker, WORKERS), 'target': np.where(up, WORKERS, worker),
         'bytes': np.full(MESSAGES, 1e4), 'step': step, 'collective': np.full(MESSAGES, -1),
         'attempt': np.zeros(MESSAGES), 'sent_ns': sent, 'started_ns': sent,
-        'delivered_ns': sent + rng.integers(1e5, 5e7, MESSAGES),
+        'delivered_ns': sent + rng.integers(1e5, 5e7, MESSAGES), 'first_sent_ns': sent,
+        'carried_bytes': np.full(MESSAGES, 1e4), 'departed_ns': np.full(MESSAGES, -1),
     }  # fmt: skip
 
 
@@ -106,7 +107,7 @@ def tables(seed):
         'nodes': {
             'node': np.arange(hosts + 1), 'kind': ['host'] * hosts + ['switch'],
             'role': ['worker'] * WORKERS + ['server', ''], 'x': np.cos(np.arange(hosts + 1.0)),
-            'y': np.sin(np.arange(hosts + 1.0)),
+            'y': np.sin(np.arange(hosts + 1.0)), 'name': [''] * (hosts + 1),
         },
         'routes': {
             'source': np.repeat([a for a, _ in pairs], 2), 'hop': [0, 1] * len(pairs),
