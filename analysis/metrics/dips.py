@@ -41,7 +41,9 @@ def measure_dip(run: Run) -> Dip:
         return Dip(lowest)
     if lowest >= level:
         return Dip(lowest, 0.0)
-    recovered = rounds[(rounds >= end) & (accuracies >= level)]
+    # Momentum and stale updates can delay the lowest point beyond the end of the attack.
+    bottom = rounds[(rounds > start) & (accuracies == lowest)][0]
+    recovered = rounds[(rounds >= max(end, bottom)) & (accuracies >= level)]
     if len(recovered):
         return Dip(lowest, recovered[0] - end)
     return Dip(lowest, rounds[-1] - end, is_cut_short=True)
