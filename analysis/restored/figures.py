@@ -6,11 +6,14 @@ from collections.abc import Sequence
 from typing import TYPE_CHECKING, Any
 
 import numpy as np
+from matplotlib.colors import LinearSegmentedColormap
 
 from analysis.figures.cells import cells
+from analysis.figures.classes import MAX_NAMED
 from analysis.figures.marks import trace
 from analysis.figures.paths import row_names, stacked_bars
 from analysis.figures.style import (
+    PAPER,
     USE_COLOURS,
     add_legend,
     beside,
@@ -32,6 +35,7 @@ from analysis.metrics import (
     matrix,
     predictions,
 )
+from analysis.metrics.clients import label_counts
 from analysis.metrics.critical import mean_round_seconds
 from analysis.reading.load import Run
 from analysis.restored.targets import Target, reach
@@ -218,5 +222,24 @@ def traffic_matrix(ax: Axes, run: Run, *, most: float | None = None) -> Axes:
     ax.set_aspect('equal')
     ax.set_xlabel('to host')
     ax.set_ylabel('from host')
+    ax.grid(visible=False)
+    return ax
+
+
+def labels_by_client(ax: Axes, group: Group) -> Axes:
+    """Plot a heat map of training sample counts by class (row) and client (column)."""
+    counts = label_counts(group.first)
+    colors = LinearSegmentedColormap.from_list('samples', [PAPER, *USE_COLOURS[1:]])
+    for label, row in enumerate(counts.to_numpy().T):
+        held = np.flatnonzero(row)
+        ax.bar(
+            held, 0.9, 0.9, label - 0.45, color=colors(0.15 + 0.85 * row[held] / counts.max().max())
+        )
+    clients, classes = counts.shape
+    columns = np.unique(np.linspace(0, clients - 1, 6).round().astype(int))
+    ax.set_xticks(columns, [f'{client:,}' for client in counts.index[columns]])
+    ax.set_yticks(range(0, classes, -(-classes // MAX_NAMED)))
+    ax.set(xlim=(-0.5, clients - 0.5), ylim=(classes - 0.5, -0.5), ylabel='class')
+    ax.set_xlabel(f'client (darkest: {counts.max().max():,} samples)')
     ax.grid(visible=False)
     return ax
