@@ -28,6 +28,11 @@ from simulator.sweep.search import (
     write_trials,
 )
 
+_AFTER_SHARDS = (
+    'For the YAML that fixes these learning rates, repeat the command without --shard when all '
+    'shards have finished. It reuses their trials and runs.'
+)
+
 
 def tune(
     specs: list[RunSpec],
@@ -97,9 +102,9 @@ def tune(
     for line in dict.fromkeys([*map(_describe_choice, changed), *_new_warnings(specs, changed)]):
         log(line)
     _require_valid(changed, trials)
-    # A shard, which has its own file, knows only some of the rates.
-    if trials_file is None and any(isinstance(spec.search, RateSearch) for spec in changed):
-        log(f'\n{describe_fixed_rates(specs, results)}\n')
+    if any(isinstance(spec.search, RateSearch) for spec in changed):
+        # A shard, which has its own file, knows only some of the rates.
+        log(_AFTER_SHARDS if trials_file else f'\n{describe_fixed_rates(specs, results)}\n')
     return results
 
 
