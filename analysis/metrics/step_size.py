@@ -27,9 +27,13 @@ class StepSize(NamedTuple):
         ratio = self.full_steps / other.full_steps
         if self.weight and other.weight:
             ratio = min(ratio, self.weight / other.weight)
-        if self.optimizers == other.optimizers:
-            ratio *= min(1.0, self.lr / other.lr)
+        if self.has_lower_rate(other):
+            ratio *= self.lr / other.lr
         return ratio
+
+    def has_lower_rate(self, other: StepSize) -> bool:
+        """Return whether the optimizers are those of *other*, with a smaller learning rate."""
+        return self.optimizers == other.optimizers and self.lr < other.lr
 
 
 def step_size(group: Group) -> StepSize | None:

@@ -23,6 +23,7 @@ BASE = {
     'learning': {'data': 'digits', 'model': 'linear', 'optimizer': {'sgd': {'lr': LR}}},
     'record': {'messages': False, 'spans': False},
 }
+ASP = {'parameter_server': {'sync': 'asp'}}
 FEDAVG = {'fedavg': {'local_steps': 1}}
 FEDBUFF = {'fedbuff': {'local_steps': 1, 'buffer_size': 2}}
 HALF_STEPS = {'server_optimizer': {'sgd': {'lr': 0.5}}}
@@ -181,6 +182,8 @@ def test_adam_compression_and_attacks_leave_the_weight_alone(tmp_path):
         ({'training': FEDBUFF}, True),
         ({'training': backup('apply')}, True),
         ({'training': summed_by_hand}, True),
+        ({'training': ASP, 'learning': {'optimizer': {'sgd': {'lr': LR / 2}}}}, True),
+        ({'training': ASP, 'learning': {'optimizer': {'sgd': {'lr': LR / 4}}}}, False),
         ({'training': backup('drop')}, False),
         ({'training': {'fedavg': {'local_steps': 4, 'clients_per_round': 2}}}, False),
         ({'training': FEDAVG, 'learning': {'optimizer': {'sgd': {'lr': 4 * LR}}}}, False),
