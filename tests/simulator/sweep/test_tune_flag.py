@@ -99,6 +99,24 @@ def test_rates_that_are_fixed_per_condition_give_the_same_answer(variants, vary,
     assert run(changes | YAML(typ='safe').load(printed)).headline == headline
 
 
+def test_the_command_without_shards_reuses_their_runs_and_prints_the_yaml(tmp_path):
+    file = tmp_path / 'study.yaml'
+    file.write_text(
+        json.dumps(merged(STUDY, {**sgd(0.4), 'variants': SYNC, 'stop': {'rounds': 4}}))
+    )
+    command = ['run', str(file), '--out', str(tmp_path), '--jobs', '1', '--tune']
+
+    def summaries():
+        return {path: path.stat().st_mtime_ns for path in tmp_path.rglob('summary.json')}
+
+    for shard in ('1/2', '2/2'):
+        assert 'without --shard' in CliRunner().invoke(main, [*command, '--shard', shard]).output
+    stored = summaries()
+    output = CliRunner().invoke(main, [*command, '--no-report']).output
+    assert summaries() == stored
+    assert f'optimizer: {{sgd: {{lr: {chosen_in(tmp_path)["ASP"]}}}}}' in output
+
+
 def test_only_the_compared_runs_print_their_warnings(run, capsys):
     run({**sgd(1), 'adversary': {'workers': {'count': 1, 'attack': 'alie'}}}, tune=True)
     assert capsys.readouterr().err.count('The default `z` of ALIE') == 1

@@ -4,6 +4,7 @@ import pytest
 
 import bosphorus
 from tests.claims.harness import train
+from tests.simulator.resume.conftest import assert_resumes, digits
 
 pytestmark = pytest.mark.slow
 
@@ -35,6 +36,48 @@ def test_noise_around_an_optimum_does_not_warn(lr, batch_size):
     """The largest curvature is about 4, so the torus is stable below a rate of 0.4 / 4."""
     learning = {'data': 'diabetes', 'model': 'linear', 'batch_size': batch_size}
     assert 'oscillation' not in gossip('torus', lr, learning, rounds=400).warnings
+
+
+def unstable_torus(model='mlp', **sections):
+    learning = {'model': model, 'optimizer': {'sgd': {'lr': 0.4}}}
+    training = {'gossip': {'overlay': 'torus'}}
+    return digits(training, rounds=24, servers=0, workers=16, learning=learning, **sections)
+
+
+def warning_kinds(scenario, out):
+    return bosphorus.run(scenario, out=out).runs[0].summary.get('warning_kinds', ())
+
+
+@pytest.mark.parametrize(
+    ('attack', 'warns'),
+    [
+        ({'attack': 'label_flip'}, True),
+        ({'attack': 'sign_flip', 'from': '20 rounds'}, True),
+        ({'attack': 'sign_flip'}, False),
+    ],
+)
+def test_the_check_lasts_until_attackers_move_the_models(tmp_path, attack, warns):
+    scenario = unstable_torus(adversary={'peers': {'count': 1, **attack}})
+    assert ('oscillation' in warning_kinds(scenario, tmp_path)) == warns
+
+
+@pytest.mark.parametrize('round_', [10, 22], ids=['within a check', 'after the warning'])
+def test_a_resumed_run_gives_the_same_warning(tmp_path, round_):
+    resumed = assert_resumes(unstable_torus(), tmp_path, round_)
+    assert 'oscillation' in resumed.summary['warning_kinds']
+
+
+@pytest.mark.torch
+def test_a_pytorch_module_with_a_negative_loss_warns(tmp_path):
+    import torch
+    from torch import nn
+
+    torch.manual_seed(0)
+    model = bosphorus.Trainable(
+        nn.Sequential(nn.Flatten(), nn.Linear(64, 10)),
+        loss=lambda outputs, labels: nn.functional.cross_entropy(2 * outputs, labels) - 5,
+    )
+    assert 'oscillation' in warning_kinds(unstable_torus(model), tmp_path)
 
 
 def test_rounding_errors_at_consensus_do_not_warn():
