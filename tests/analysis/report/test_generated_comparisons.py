@@ -349,7 +349,7 @@ def premise_cases(workers, lr):
             bandwidth_sweep(5, 25, 50),
         ),
         'the steps are larger': (
-            'First has [0-9.]+ times the step size.*search: ',
+            'First has [0-9.]+ times the step size.*--tune',
             pair(server(sync='asp') | small_steps, small_steps | slow),
             pair(server(sync='asp') | small_steps, slow),
         ),
