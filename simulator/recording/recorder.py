@@ -173,6 +173,11 @@ class Recorder:
         """
         self.flush()
 
+    def discard_further_rows(self) -> None:
+        """Neither write nor report the rows that are recorded from now on."""
+        self._writers = {}
+        self._points = self._metrics = self._spans = None
+
     def __enter__(self) -> Self:
         return self
 
