@@ -197,6 +197,7 @@ def test_a_grid_has_its_labels_in_the_header_and_each_note_once(run, tmp_path):
     assert 'mean staleness' in head
     assert 'mean staleness' not in body
     assert page.count('times the step size') == 1
+    assert brief(study).text().count('--tune') == 1
 
 
 @pytest.mark.parametrize(
@@ -272,3 +273,36 @@ def test_time_under_the_tcp_window_is_drawn_as_latency_because_bandwidth_does_no
     slow, fast = figure.panels[0].draw.keywords['splits']
     assert fast.seconds > 0.9 * slow.seconds
     assert slow.shown_fractions['bandwidth'] < 0.1 < 0.8 < slow.shown_fractions['latency']
+
+
+def test_seeds_that_agree_on_a_latency_give_a_narrow_interval(run):
+    study = run(
+        server(),
+        stop={'rounds': 10},
+        cluster=CLUSTER | {'stragglers': {'lognormal': {'sigma': 0.1}}},
+        learning=STUDY['learning'],
+        vary=BANDWIDTHS | {'seed': [1, 2, 3, 4, 5]},
+        compare={'by': 'p99_message_latency'},
+    )._study()
+    ratio = study.criterion.contrast(*study.groups)
+    expected = (5 * MODEL_BYTES / 2.5e6 + 1e-4) / (5 * MODEL_BYTES / 12.5e6 + 1e-4)
+    assert [ratio.low, ratio.high] == pytest.approx([expected] * 2, rel=0.02)
+
+
+def test_a_ranking_of_links_gives_the_traffic_across_racks(run):
+    racks = {'workers': 8, 'hosts_per_leaf': 4, 'spines': 1, 'oversubscription': 4}
+    variants = {
+        name: {'training': {'all_reduce': {'algorithm': name}}} for name in ('ring', 'butterfly')
+    }
+    results = run(
+        stop={'rounds': 2},
+        cluster={'topology': {'leaf_spine': racks}},
+        variants=variants,
+        compare={'by': 'busiest_link'},
+    )
+    table = brief(results._study()).table
+    column = table.head.index('bytes between switches')
+    models = {row.name: row.cells[column].value.mean / 2 / MODEL_BYTES for row in table.rows}
+    # Two edges of the ring cross racks, and so does one step of every rank in the butterfly.
+    assert models == pytest.approx({'ring': 2 * 2 * 7 / 8, 'butterfly': 8}, rel=0.01)
+    assert 'fullest link' in table.head
