@@ -10,11 +10,13 @@ from analysis.causes.attribution import CAUSES
 from analysis.causes.split import Split
 
 _REQUIRED: Final = 0.45  # a third, and a margin for the error of the estimate
+_REQUIRED_OF_BOUND: Final = 0.5  # a bound misses new waits, such as those for a busy peer
 _REQUIRED_OF_PAIR: Final = 0.55
 # Allowances on the time that both variants save, whose errors could exceed a small gap.
 _REPLAY_ERROR: Final = 0.05
 _BOUND_ERROR: Final = 0.2
 _LARGE_SAVING: Final = 0.35  # of a round, from which a part of the bottleneck is named too
+_CLOSE_BEHIND: Final = 0.15  # of a round; a hidden cause that takes over so soon is a limit too
 _VISIBLE: Final = 0.1  # of the gap, below which a cause counts as absent from the path
 
 
@@ -25,13 +27,14 @@ def main_causes(slower: Split, faster: Split | None = None) -> tuple[str, ...]:
     would.
     """
     gap = slower.seconds - (faster.seconds if faster else 0.0)
+    is_replayed = all(run.is_replayed for run, _ in slower.traced)
+    threshold = _REQUIRED if faster or is_replayed else _REQUIRED_OF_BOUND
 
     def closed(causes: tuple[str, ...]) -> float:
         """Estimate the fraction of the gap that closes without *causes* in both variants."""
         other = faster.seconds_without(causes) if faster else 0.0
         remaining = slower.seconds_without(causes)
         if faster:
-            is_replayed = all(run.is_replayed for run, _ in slower.traced)
             remaining += (_REPLAY_ERROR if is_replayed else _BOUND_ERROR) * (faster.seconds - other)
         return 1 - (remaining - other) / gap
 
@@ -54,18 +57,20 @@ def main_causes(slower: Split, faster: Split | None = None) -> tuple[str, ...]:
             return (cause,)
         # a cause is not named for the effect of a larger one that it includes
         is_specific = all(excess(part) <= excess(cause) for part in CAUSES[cause].includes)
-        if is_specific and closed((cause,)) >= _REQUIRED:
+        if is_specific and closed((cause,)) >= threshold:
             return (narrowest(cause),)
     pairs = (pair for pair in combinations([*visible, *hidden], 2) if pair[0] in visible)
     return next((pair for pair in pairs if closed(pair) >= _REQUIRED_OF_PAIR), ())
 
 
 def bottlenecks(split: Split) -> tuple[str, ...]:
-    """Return the main causes of a round, without one that is hidden behind the other."""
+    """Return the main causes of a round, without one that is hidden far behind the other."""
     causes = main_causes(split)
     if len(causes) < 2:
         return causes
-    return tuple(cause for cause in causes if saving(cause, split) >= _REPLAY_ERROR)
+    exposed = tuple(cause for cause in causes if saving(cause, split) >= _REPLAY_ERROR)
+    is_close = len(exposed) == 1 and saving(exposed[0], split) < _CLOSE_BEHIND
+    return causes if is_close else exposed
 
 
 def saving(cause: str, split: Split) -> float:

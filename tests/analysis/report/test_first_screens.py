@@ -306,3 +306,14 @@ def test_a_ranking_of_links_gives_the_traffic_across_racks(run):
     # Two edges of the ring cross racks, and so does one step of every rank in the butterfly.
     assert models == pytest.approx({'ring': 2 * 2 * 7 / 8, 'butterfly': 8}, rel=0.01)
     assert 'fullest link' in table.head
+
+
+def test_computing_that_latency_barely_hides_is_a_limit_too(run):
+    # A step takes 1.25 ms, and overlaps an exchange of 1.42 ms.
+    results = run(
+        cluster=CLUSTER
+        | {'link': {'bandwidth': '100 Mb/s', 'latency': '0.5 ms'}, 'transport': 'ideal'},
+        variants={'gossip': {'training': {'gossip': {'overlay': 'ring', 'protocol': 'dpsgd'}}}},
+        compare={'by': 'time_per_round'},
+    )
+    assert 'because of latency and computing' in screen(results)

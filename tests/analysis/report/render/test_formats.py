@@ -61,7 +61,8 @@ def test_markdown_has_its_pictures_beside_it(healthy, tmp_path):
     pictures = re.findall(r'!\[([^]]+)\]\(([^)]*)\)', text)
 
     assert re.search(r'\*\*Ring all-reduce\*\* had the lowest time per round.* 47\.5 ms', text)
-    assert re.search(r'\| parameter server \| [^|]+ ms \|.* 0\.9', text)
+    assert re.search(r'\| parameter server \| [^|]+ ms \|', text)
+    assert re.search(r'In all rows, .*accuracy: 0\.9', text)
     assert len(pictures) > 5
     for _, path in pictures:
         root = ET.parse(tmp_path / path).getroot()  # noqa: S314 (written just now)
