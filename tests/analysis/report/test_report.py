@@ -100,7 +100,7 @@ def test_the_first_screen_is_the_answer(page):
 
 
 def test_closed_forms_appear_beside_simulated_values(page):
-    assert re.search('In all rows, [^.]*: exact', page.text)
+    assert 'In all rows, simulated vs. predicted: exact.' in page.text
 
 
 def test_excluded_runs_and_skipped_folders_are_named(page):
