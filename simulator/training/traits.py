@@ -50,6 +50,8 @@ class Traits:
         What a synchronous parameter server waits for.
     broadcasts_buffers : bool
         Whether the mean of gradients carries the lowest rank's buffers of a user's PyTorch module.
+    races : tuple of str
+        The kinds of messages of which a node uses only the first to arrive; see `ties`.
     if_withheld : str
         The remedy to suggest if a federated run stalls because clients withhold their updates.
     if_slow : str
@@ -71,6 +73,7 @@ class Traits:
     barrier: Barrier | None = None
     broadcasts_buffers: bool = False
     protocol: Choice | None = None
+    races: tuple[str, ...] = ()
 
 
 _KEYWORDS = {field.name: field.name for field in fields(Traits)} | {'centre': 'center'}

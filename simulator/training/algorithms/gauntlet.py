@@ -20,7 +20,6 @@ from simulator.training.declaration.algorithm import algorithm
 from simulator.training.declaration.withholding import WAITS_UNTIL_TIMEOUT
 from simulator.training.run_info import RunInfo
 from simulator.training.runtime import Message, Node, Steps, Vector
-from simulator.training.runtime.node import record_rejected
 from simulator.units import Seconds
 
 Count = Annotated[int, Ge(1)]
@@ -339,7 +338,8 @@ def gauntlet(
                 kind='empty_rounds',
             )
             best = []
-        record_rejected(node, [message for message in changes if message not in best], 'change')
+        rejected = [message for message in changes if message not in best]
+        node.record_inputs(rejected, 'change', used=False)
         if best:
             update = yield node.aggregate(normalized(node, best))
             node.apply(update)

@@ -18,7 +18,6 @@ from simulator.registry.formula import Formula
 from simulator.signatures import Choice
 from simulator.training.declaration.algorithm import algorithm
 from simulator.training.runtime import Node, Steps, joined
-from simulator.training.runtime.node import experiment_of
 from simulator.training.server import checks
 from simulator.training.server.bookkeeping import Collector, create_collector
 from simulator.training.server.cache import (
@@ -55,8 +54,6 @@ def worker(
 
 def serve(node: Node, policy: ClockRule, collector: Collector) -> Steps:
     """Run a server: send the model, collect gradients, aggregate them and take a step."""
-    if policy.collects < len(node.workers) and (policy.synchronous or policy.counts):
-        experiment_of(node).ties.break_at_random(node.device, 'gradient')
     while node.running:
         workers = collector.release_workers()
         if policy.cache:

@@ -212,7 +212,9 @@ def test_the_caveat_names_an_average_model_that_would_not_lose(simulate, stop, a
     scenario = {
         'stop': {'rounds': 20} | stop,
         'evaluate': {'every': '1 round'},
-        'learning': LINEAR | {'partition': {'shards': {'per_worker': 2}}},
+        'learning': LINEAR
+        | {'partition': {'shards': {'per_worker': 2}}}
+        | {'optimizer': {'sgd': {'lr': 0.2}}},  # at which the peers do not oscillate
         'variants': {'gossip': {'training': 'gossip'}, 'ring': {'training': 'all_reduce'}},
     }
     cluster = {'link': {'latency': '10 us'}}

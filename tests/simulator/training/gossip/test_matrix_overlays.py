@@ -100,8 +100,10 @@ def test_a_run_warns_of_matrices_that_favor_a_peer_or_never_connect(gossip):
     ],
 )
 def test_a_late_period_warns_only_if_the_run_reaches_it(gossip, protocol, early, late, warning):
+    # A pairwise peer reads the overlay only when it makes an offer, after up to three updates.
+    lag = 3 if protocol == 'pairwise' else 0
     overlay = returning(*[early] * 40, late)
-    for rounds, count in [(40, 0), (41, 1)]:
+    for rounds, count in [(40, 0), (41 + lag, 1)]:
         _, text = gossip({'rounds': rounds}, protocol=protocol, overlay=overlay, redraw_every=1)
         assert text.count(warning) == count
 

@@ -15,7 +15,11 @@ from simulator.training.runtime.compute.costs import ComputeCosts
 TRAINING = Path(training.__file__).parent
 PACKAGE = 'simulator.training.runtime'
 RUNTIME = [path for path in (TRAINING / 'runtime').rglob('*.py') if path.stem != '__init__']
-ALGORITHMS = [*(TRAINING / 'algorithms').glob('*.py'), TRAINING / 'gossip' / 'protocols.py']
+ALGORITHMS = [
+    *(TRAINING / 'algorithms').glob('*.py'),
+    TRAINING / 'gossip' / 'protocols.py',
+    TRAINING / 'gossip' / 'pairwise.py',
+]
 MEMBERS = {name for name in dir(Node) if not name.startswith('_')}
 
 
