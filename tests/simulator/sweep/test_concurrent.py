@@ -5,14 +5,13 @@ import json
 import subprocess
 import sys
 from contextlib import ExitStack
-from types import SimpleNamespace
 
 import pytest
 
 from simulator.recording import RunFolder, lock
 from simulator.recording.files import replacing
 from simulator.sweep import Watcher, sweep
-from simulator.sweep.remote.distribute import _store
+from simulator.sweep.remote.distribute import _adopt
 
 SHORT = {'seed': 0, 'steps': 2}, {'seed': 1, 'steps': 2}
 SCENARIO = """\
@@ -84,9 +83,8 @@ def test_a_run_that_finished_meanwhile_is_not_repeated(tmp_path, stand_in, jobs)
 def test_a_dask_result_waits_for_a_local_run(tmp_path, jobs, other_command, monkeypatch):
     job, _ = jobs(tmp_path, *SHORT)
     other_command(job, 'finished')
-    monkeypatch.setitem(_store.__globals__, 'unpack_files', dict)
-    future = SimpleNamespace(result=lambda: {'output': '', 'archive': {}}, release=lambda: None)
-    assert _store(job, future, 1).summary['rounds'] == 77
+    monkeypatch.setitem(_adopt.__globals__, 'unpack_files', dict)
+    assert _adopt(job, {'archive': {}}, 1).summary['rounds'] == 77
 
 
 def test_two_writers_of_one_file_do_not_collide(tmp_path):

@@ -245,7 +245,9 @@ def test_an_asynchronous_peer_starts_its_attack_in_the_given_round(simulate, pro
     attack = {'count': 1, 'attack': {'constant': {'value': 1000}}, 'from': '5 rounds'}
     training = {'gossip': {'protocol': protocol}}
     before = simulate(training, 4, 4, adversary={'workers': attack})
-    after = simulate(training, 10, 4, adversary={'workers': attack})
+    # A pairwise peer makes one offer per three rounds here, and most offers are rejected.
+    rounds = 30 if protocol == 'pairwise' else 10
+    after = simulate(training, rounds, 4, adversary={'workers': attack})
     assert abs(model(before['folder'])).max() < 2
     assert abs(model(after['folder'])).max() > 100
 
