@@ -106,7 +106,7 @@ def test_variants_that_cross_rules_with_attacks_are_compared_as_with_vary(simula
     page = render(
         report, 'html', tmp_path / 'report', picture=lambda *_: '', state='', played=False
     )
-    assert '<small>angle to honest mean: ' in page
+    assert '<small>angle to honest mean</small>' in page
 
 
 def test_variants_that_learn_identically_are_compared_by_time_in_a_sweep(simulate):
@@ -217,7 +217,7 @@ def test_the_caveat_names_an_average_model_that_would_not_lose(simulate, stop, a
         | {'optimizer': {'sgd': {'lr': 0.2}}},  # at which the peers do not oscillate
         'variants': {'gossip': {'training': 'gossip'}, 'ring': {'training': 'all_reduce'}},
     }
-    cluster = {'link': {'latency': '10 us'}}
+    cluster = {'link': {'latency': '1 us'}}
     assert advice in brief(simulate(cluster, **scenario)).caveat
     assert 'scored separately' not in brief(simulate(cluster, **scenario | followed)).caveat
 
