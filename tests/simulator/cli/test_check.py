@@ -175,7 +175,7 @@ def test_check_describes_the_dataset(study):
 
 
 def test_large_targets_are_reported_like_large_inputs(study):
-    np.savez('homes.npz', inputs=np.ones((20, 2)), targets=np.repeat([1e5, 952632.0], 10))
+    np.savez('homes.npz', inputs=np.ones((20, 2)), targets=np.repeat([1e5, 952631.6], 10))
     Path('learning.yaml').write_text(
         SCENARIO.replace('data: iris', 'data: {npz: {path: homes.npz}}')
     )
