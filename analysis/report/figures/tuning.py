@@ -38,7 +38,10 @@ def tuning_figure(study: Study) -> Figure | None:
     if not panels:
         return None
     tuned = [*filter(rate_walk, design.groups)]
-    caption = 'Mean over the seeds of the trials, which use no test data. Ring: the chosen rate.'
+    caption = (
+        'Mean over the seeds of the trials, which use no test data. Ring: the chosen rate. '
+        'Trials have few seeds, so a neighboring rate with a similar result may be better.'
+    )
     if any(None in _results(group, _plotted_field(group)).values() for group in tuned):
         caption += ' Cross: a seed failed, diverged or missed the target.'
     if len(panels) > MAX_PANELS:

@@ -12,9 +12,7 @@ from markupsafe import Markup
 from analysis.arrangement.groups import Group
 from analysis.metrics.tuning import can_tune, rate_walk
 from analysis.report.study import Study
-from analysis.report.summary.caveats.premises import main_caveat
 from analysis.report.summary.caveats.relevance import depends_on_learning
-from analysis.report.summary.headline import answer_of
 from analysis.report.summary.notes import variant_names
 from analysis.report.summary.sentence import compose, render
 from analysis.values.run_values import value_of
@@ -29,7 +27,7 @@ _OUTCOMES: Final = {
 
 
 def offer_tuning(study: Study) -> Markup:
-    """Return one line for under the table, or '' if tuning cannot matter or the caveat asks."""
+    """Return one line for under the table, or '' if tuning cannot matter."""
     if study.has_reference or study.unfinished or not can_tune(study.groups):
         return Markup('')
     design = study.design
@@ -38,9 +36,6 @@ def offer_tuning(study: Study) -> Markup:
         rivals = [study.swept]
     matters = any(depends_on_learning(study, group) for group in study.groups)
     if not matters or not any(map(_learn_differently, rivals)):
-        return Markup('')
-    ranked = study.worst_case or study
-    if '--tune' in main_caveat(ranked, answer_of(ranked)).texts('code'):
         return Markup('')
     return render(
         compose(

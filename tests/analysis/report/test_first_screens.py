@@ -197,7 +197,7 @@ def test_a_grid_has_its_labels_in_the_header_and_each_note_once(run, tmp_path):
     assert 'mean staleness' in head
     assert 'mean staleness' not in body
     assert page.count('times the step size') == 1
-    assert brief(study).text().count('--tune') == 1
+    assert '--tune' in brief(study).hint
 
 
 @pytest.mark.parametrize(
