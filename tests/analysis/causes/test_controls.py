@@ -96,6 +96,13 @@ def test_an_attack_that_helps_is_reported(simulate):
     assert expected in screen(results)
 
 
+def test_a_variant_named_after_its_attack_is_not_said_to_be_helped(simulate):
+    variants = {'weak ALIE': {}, 'flip': {'adversary': {'workers': {'attack': FLIP}}}}
+    changes = RULES['Krum'] | {'learning': SKEWED, 'variants': variants}
+    results = simulate({'alie': {'z': 0.1}}, vary={'adversary.workers.count': [0, 2]}, **changes)
+    assert 'The attack helps training with weak ALIE at 2 Byzantine nodes' in screen(results)
+
+
 def test_an_attack_that_is_too_weak_is_reported_and_not_blamed(simulate):
     slow = server('median') | {'learning': {'optimizer': {'sgd': {'lr': 0.02}}}}
     variants = {'Mean': server('mean'), 'Slow': slow}
