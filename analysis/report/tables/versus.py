@@ -99,6 +99,13 @@ def versus(study: Study) -> Versus:
         if group in (verdict := by_condition[place[1]]).order
         and criterion.arrived(verdict.order[0])
     }
+    if not (study.compared or study.swept):
+        # A grid marks a leader that is at chance, whose rivals must not seem to have learned.
+        for place, gap in distances.items():
+            pair = groups[place], by_condition[place[1]].order[0]
+            is_compared = gap.contrast or gap.remark == _EQUAL
+            if is_compared and all(_scores_at_chance(criterion, group) for group in pair):
+                distances[place] = Distance(remark=_AT_CHANCE)
     return Versus('best', distances)
 
 
@@ -107,10 +114,13 @@ def leader_remark(study: Study, gaps: Versus, place: Place) -> str:
     rivals = [gap for at, gap in gaps.distances.items() if at[1] == place[1] and at != place]
     if not rivals:
         return '–'
-    leader = ranked_groups(study)[place]
-    if study.criterion.by == 'final_accuracy' and is_at_chance(leader, CHANCE_MARGIN):
+    if _scores_at_chance(study.criterion, ranked_groups(study)[place]):
         return _AT_CHANCE
     return _EQUAL if all(gap.remark == _EQUAL for gap in rivals) else gaps.rival
+
+
+def _scores_at_chance(criterion: Criterion, group: Group) -> bool:
+    return criterion.by == 'final_accuracy' and is_at_chance(group, CHANCE_MARGIN)
 
 
 def _from_baseline(
