@@ -9,6 +9,7 @@ from analysis.report.tables.results import Cell, Row, Table
 
 _EMPTY: Final = ('', '–')
 _PAGE_WIDTH: Final = 150  # small characters that fit beside the names on a wide page
+_GAP: Final = 2  # small characters between neighbors, which would otherwise read as one phrase
 
 
 def fold_equal_columns(table: Table) -> Table:
@@ -69,4 +70,5 @@ def measurement_widths(table: Table) -> list[int]:
     for k, label in enumerate(table.below):
         widths.append(max(map(len, [*label.split(), *(cell.below[k] for cell in cells)])))
     widths[0] = max(widths[0], *(len(word) + 2 for name in table.head for word in name.split()))
-    return widths if sum(widths) * len(table.head) <= _PAGE_WIDTH else []
+    column_width = sum(widths) + _GAP * len(widths)
+    return widths if column_width * len(table.head) <= _PAGE_WIDTH else []
