@@ -20,9 +20,14 @@ class Ties:
     def __init__(self, cluster: Cluster):
         self._cluster = cluster
         self._races: set[tuple[int, str]] = set()
+        self._affects_time = False
 
-    def break_at_random(self, device: int, *kinds: str) -> None:
-        """Deliver simultaneous messages of these *kinds* to *device* in a random order."""
+    def break_at_random(self, device: int, *kinds: str, affects_time: bool = True) -> None:
+        """Deliver simultaneous messages of these *kinds* to *device* in a random order.
+
+        *affects_time* is false if the senders continue alike, whichever of them comes first.
+        """
+        self._affects_time |= affects_time
         self._races.update((device, kind) for kind in kinds)
         self._cluster.clock.on_tie = self._reorder
 
@@ -42,6 +47,9 @@ class Ties:
                     racing.add(envelope.target)
         for device in racing:
             positions = positions_by_device[device]
+            if self._affects_time and len(positions) > 1:
+                # Only a draw from a stream marks the run's times as depending on the seed.
+                self._cluster.seeds.stream('ties').random()
             tied = sorted((wakeups[position] for position in positions), key=self._rank)
             for position, wakeup in zip(positions, tied, strict=True):
                 wakeups[position] = wakeup
