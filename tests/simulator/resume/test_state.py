@@ -179,13 +179,14 @@ def stored_models(folder):
 
 
 def assert_resumes_without_growth(scenario, tmp_path, first=4, **options):
-    scenario = {**scenario, 'stop': {'rounds': first + 4}}
+    scenario = {**scenario, 'stop': {'rounds': first + 5}}
     early = stored_models(attempt(scenario, tmp_path, ctrl_c=first, **options).folder)
-    again = attempt(scenario, tmp_path, ctrl_c=first + 3, **options)
+    # Between evaluations, the last tested model is stored too, so compare rounds of equal parity.
+    again = attempt(scenario, tmp_path, ctrl_c=first + 4, **options)
     assert again.notices == [f'Resumed after round {first}.']
     assert 0 < stored_models(again.folder) < early + 1
     resumed = attempt(scenario, tmp_path, **options)
-    assert resumed.notices == [f'Resumed after round {first + 3}.']
+    assert resumed.notices == [f'Resumed after round {first + 4}.']
     assert_same_results(resumed.folder, uninterrupted(scenario, tmp_path, **options).folder)
 
 
