@@ -54,6 +54,13 @@ def test_a_comparison_with_a_number_or_array_is_a_bool_and_warns_once(simulate, 
     assert '`momentum is None`' in warning
 
 
+@pytest.mark.torch
+def test_a_comparison_with_a_tensor_warns(simulate):
+    tensor = pytest.importorskip('torch').zeros(3)
+    [warning] = simulate(inspecting(lambda v: v == tensor)).warnings
+    assert '`vector.value == 0`' in warning
+
+
 def test_a_comparison_can_be_sent_reported_and_sorted_like_a_bool(simulate):
     @algorithm
     def program(node):
