@@ -115,6 +115,21 @@ def test_a_failed_baseline_leaves_room_for_the_limits_of_the_others(write):
     )
 
 
+@pytest.mark.parametrize(
+    ('accuracies', 'outcome'),
+    [
+        ([0.02, 0.03, 0.05, 0.2, 0.28], 'ended at chance in 3 of 5 seeds'),
+        ([0.08, 0.09, 0.1, 0.11, 0.15], 'ended at chance'),
+    ],
+)
+def test_a_mean_at_chance_does_not_hide_a_seed_that_learned(
+    make_study, tmp_path, accuracies, outcome
+):
+    for run in make_study({'mean': accuracies, 'krum': seeds(0.9)}, by='final_accuracy').runs:
+        note(run.folder, commonest=CHANCE)
+    assert text_of(Study.of(load(tmp_path / 'runs'))).startswith(f'Mean {outcome}, while krum')
+
+
 @pytest.mark.parametrize(('last', 'is_collapse'), [(0.89, False), (0.8, True)])
 def test_a_near_miss_of_the_target_is_no_collapse(write, last, is_collapse):
     study = write(sweep(krum=(0.91, 0.91, last), median=(0.92, 0.92, last)), target=0.9)
