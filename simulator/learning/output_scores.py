@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Sequence
+from collections.abc import Iterator, Sequence
 from math import nan, sqrt
 from statistics import fmean
 from typing import Any, TypeAlias
@@ -21,16 +21,23 @@ OutputsAndTargets: TypeAlias = tuple[Floats, NDArray[Any]]
 _BATCH_SIZE = 512  # for a plug-in's model that does not set one
 
 
+def forward_in_batches(
+    model: Model, parameters: Floats, statistics: Floats, samples: Samples
+) -> Iterator[OutputsAndTargets]:
+    """Yield the outputs and targets of each evaluation batch, with a leading axis of length 1."""
+    size = getattr(model, 'eval_batch_size', _BATCH_SIZE)
+    for start in range(0, len(samples.inputs), size):
+        batch = slice(start, start + size)
+        outputs = model.outputs(parameters[None], samples.inputs[batch][None], statistics)
+        yield outputs, samples.targets[batch][None]
+
+
 @DIVERGENCE
 def compute_outputs(
     model: Model, parameters: Floats, statistics: Floats, samples: Samples, data: Dataset
 ) -> OutputsAndTargets:
     """Return the outputs and targets of *samples*, with the standardization of *data* undone."""
-    size = getattr(model, 'eval_batch_size', _BATCH_SIZE)
-    batches = (
-        samples.inputs[start : start + size] for start in range(0, len(samples.inputs), size)
-    )
-    parts = [model.outputs(parameters[None], batch[None], statistics)[0] for batch in batches]
+    parts = [part[0] for part, _ in forward_in_batches(model, parameters, statistics, samples)]
     outputs, targets = np.concatenate(parts, dtype=np.float64), samples.targets
     # Other outputs, such as a mean and a variance, are not values of the target.
     if data.target_scales and outputs.shape == targets.shape:
