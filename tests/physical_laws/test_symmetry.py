@@ -4,6 +4,7 @@ import numpy as np
 import pytest
 
 import bosphorus
+from bosphorus.plugin import algorithm
 from simulator.registry import CATALOGUES
 from tests.algorithms import DATA_PARALLEL, count_servers, limit_inner_steps, read_properties
 
@@ -41,13 +42,14 @@ TRAININGS = {
     # On a ring, the workers would differ in their distance from the coordinator.
     'partial all-reduce': {'all_reduce': {'wait_for': 6, 'algorithm': 'master_worker'}},
     'eager': {'all_reduce': {'wait_for': 'majority', 'late': 'apply'}},
+    'no grace window': {'decoupled_diloco': {'inner_steps': 2, 'fragments': 2, 'margin': 0}},
     'over-selection': {'fedavg': OVER_SELECTION},
     'secure over-selection': {'fedavg': OVER_SELECTION | {'secure_aggregation': {}}},
     'stale updates dropped': {'fedbuff': {'buffer_size': 4, 'max_staleness': 0}},
 }
 
 
-def run(out, training, servers, seeds):
+def run(out, training, servers, seeds, partition='iid'):
     scenario = {
         'stop': {'rounds': 40},
         'evaluate': {'every': '40 rounds'},
@@ -57,7 +59,12 @@ def run(out, training, servers, seeds):
             'link': {'bandwidth': '10 Mb/s', 'latency': '50 us'},
             'device': {'speed': '100 Mflop/s'},
         },
-        'learning': {'data': 'digits', 'model': 'linear', 'optimizer': {'sgd': {'lr': 0.1}}},
+        'learning': {
+            'data': 'digits',
+            'partition': partition,
+            'model': 'linear',
+            'optimizer': {'sgd': {'lr': 0.1}},
+        },
         'training': training,
         'vary': {'seed': list(range(seeds))},
     }
@@ -72,11 +79,36 @@ def per_worker(results, table, column):
 @pytest.mark.parametrize('name', TRAININGS)
 def test_equal_workers_send_and_are_used_equally(tmp_path, name):
     """The tolerance covers chance, which moves a worker's totals by about 10 %."""
-    [algorithm] = training = TRAININGS[name]
-    results = run(tmp_path, training, SERVERS.get(algorithm, count_servers(algorithm)), seeds=6)
+    [method] = training = TRAININGS[name]
+    results = run(tmp_path, training, SERVERS.get(method, count_servers(method)), seeds=6)
     for table, column in [('hosts', 'bytes_sent'), ('updates', 'used')]:
         totals = per_worker(results, table, column)
         if name == 'partial all-reduce':  # its coordinator needs no message to be ready
             totals = totals[1:]
         assert totals.min() > 0
         np.testing.assert_allclose(totals, totals.mean(), rtol=0.3, err_msg=column)
+
+
+def worker(node):
+    while node.running:
+        task = yield node.receive('model')
+        node.reply(task, gradient=(yield node.gradient(task.model)))
+
+
+@algorithm(worker=worker)
+def first_six(node):
+    """Form a quorum by hand, so that the runtime cannot know that the messages compete."""
+    for _ in node.rounds():
+        node.send(node.workers, model=node.model)
+        replies = []
+        while len(replies) < 6:
+            reply = yield node.receive('gradient')
+            if reply.round == node.round:
+                replies.append(reply)
+        node.apply((yield node.aggregate(replies)))
+
+
+def test_a_custom_quorum_warns_if_its_ties_leave_out_data(tmp_path):
+    results = run(tmp_path, first_six, 1, seeds=1, partition={'dirichlet': {'alpha': 0.3}})
+    assert sorted(per_worker(results, 'updates', 'used')) == [0] * 2 + [40] * 6
+    assert 'excluded_workers' in results.runs[0].summary['warning_kinds']
