@@ -21,12 +21,13 @@ RUNS, MESSAGES = 20, 250_000
 WORKERS, ROUNDS = 16, 500
 
 MEASURED = """
-import resource, sys, time
+import sys, time
 from pathlib import Path
 start = time.process_time(), time.perf_counter()
 from analysis.report import write
 write([Path(sys.argv[1])], Path(sys.argv[2]))
-kilobytes = resource.getrusage(resource.RUSAGE_SELF).ru_maxrss
+# `ru_maxrss` would include the memory of the parent process.
+kilobytes = int(Path('/proc/self/status').read_text().partition('VmHWM:')[2].split()[0])
 print(time.process_time() - start[0], time.perf_counter() - start[1], kilobytes * 1024)
 """
 
@@ -153,6 +154,7 @@ def test_speed_of_totals_of_a_thousand_runs(benchmark, thousand):
     assert benchmark.stats.stats.min < 5.0
 
 
+@pytest.mark.skipif(sys.platform != 'linux', reason='It reads the peak memory from /proc')
 def test_speed_of_a_report_with_five_million_messages(benchmark, many, tmp_path):
     out = tmp_path / 'report.html'
     command = [sys.executable, '-c', MEASURED, str(many), str(out)]
