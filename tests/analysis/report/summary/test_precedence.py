@@ -119,6 +119,7 @@ def test_a_failed_baseline_leaves_room_for_the_limits_of_the_others(write):
     ('accuracies', 'outcome'),
     [
         ([0.02, 0.03, 0.05, 0.2, 0.28], 'ended at chance in 3 of 5 seeds'),
+        ([None, None, 0.02, 0.03, 0.28], 'ended at chance in 2 of 5 seeds'),
         ([0.08, 0.09, 0.1, 0.11, 0.15], 'ended at chance'),
     ],
 )
