@@ -35,12 +35,11 @@ def test_time_and_memory_grow_at_most_linearly_with_the_rounds(case, tmp_path):
         rows = [process.submit(measure, case, n, tmp_path / str(n)).result() for n in ROUNDS]
     (_, short_run, long_run), (_, short_report, long_report), peaks = zip(*rows, strict=True)
     base, short_peak, long_peak = peaks
-    growth = (long_run + long_report) / (short_run + short_report)
+    growth = max(long_run / short_run, long_report / short_report)
     print(
         f'\n{case}, 1,000 and 10,000 rounds: run {short_run:.1f} and {long_run:.1f} s, report '
-        f'{short_report:.1f} and {long_report:.1f} s, together {growth:.1f} times as long (at most '
+        f'{short_report:.1f} and {long_report:.1f} s, up to {growth:.1f} times as long (at most '
         f'{MAX_GROWTH}); peak {short_peak:.0f} and {long_peak:.0f} MB, from {base:.0f}'
     )
-    assert long_run <= MAX_GROWTH * short_run
-    assert long_report <= MAX_GROWTH * short_report
+    assert growth <= MAX_GROWTH
     assert long_peak - base <= MAX_GROWTH * (short_peak - base + MEMORY_NOISE)
