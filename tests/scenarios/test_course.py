@@ -34,6 +34,11 @@ NUMBER = re.compile(r'(?<![\w.])\d+(?:,\d{3})*(?:\.\d+)?(?:e-\d+)?')
 RESULT = re.compile(rf'{NUMBER.pattern}|\*\* had the ')
 """A value, or the winner of a condition."""
 
+TIE = re.compile(
+    r'(\*\*[^*]+\*\*) and (\*\*[^*]+\*\*)( [^*:]+: )([^*;]+) and ([^*;]+)'
+    r'(?=; the difference is not significant)'
+)
+
 
 def matches(quote, headline):
     """Return whether a headline contains the sentences of a quote, with similar numbers.
@@ -44,8 +49,14 @@ def matches(quote, headline):
     return any(starts_with(quote, headline[start:]) for start in starts)
 
 
+def sort_tie(match):
+    """Order two tied variants by name, because the processor can decide which of them leads."""
+    names, values = zip(*sorted([match.group(1, 4), match.group(2, 5)]), strict=True)
+    return ' and '.join(names) + match[3] + ' and '.join(values)
+
+
 def starts_with(quote, headline):
-    texts = [' '.join(text.split()) for text in (quote, headline)]
+    texts = [TIE.sub(sort_tie, ' '.join(text.split())) for text in (quote, headline)]
     quoted, actual = (NUMBER.sub('#', text) for text in texts)
     numbers = ([float(n.replace(',', '')) for n in NUMBER.findall(text)] for text in texts)
     return actual.startswith(quoted) and all(
@@ -85,6 +96,14 @@ def test_each_scenario_of_the_course_is_quoted_in_whole_sentences():
 def test_a_quote_tolerates_only_noise(old, new, expected):
     quote = 'Loss was 0.41 with **L2** and 0.52 with **dropout** (not significant).\n'
     assert matches(quote, quote.replace(old, new)) == expected
+
+
+def test_only_tied_variants_may_change_places():
+    ranking = '**{}** and **{}** took the fewest rounds: {} rounds and {} rounds'
+    tie = ranking + '; the difference is not significant.'
+    assert matches(tie.format('A', 'B', 43, 44), tie.format('B', 'A', 41, 43))
+    assert not matches(tie.format('A', 'B', 43, 60), tie.format('B', 'A', 43, 60))
+    assert not matches(ranking.format('A', 'B', 43, 44), ranking.format('B', 'A', 41, 43))
 
 
 def test_the_chaotic_quote_has_a_failure_and_two_gains():
