@@ -8,6 +8,7 @@ import pytest
 
 import bosphorus
 from analysis.causes.attribution import CAUSES
+from analysis.causes.limits import limited_by
 from analysis.causes.selection import main_causes, saving
 from analysis.causes.split import split_rounds
 from analysis.causes.work import is_due_to_work
@@ -141,6 +142,23 @@ def test_the_latency_of_a_ring_is_named(simulate):
 def test_an_asynchronous_leader_is_called_so(simulate, name, training, remark):
     study = simulate(cluster=slow_worker(10), variants={'all': {}, name: {'training': training}})
     assert f'with {name}{remark}, largely' in sentence(study)
+
+
+@pytest.mark.parametrize('stragglers', [{}, slow_worker(10)], ids=['equal', 'slow worker'])
+def test_computing_during_a_longer_exchange_is_not_the_only_limit(simulate, stragglers):
+    def run(step):
+        return simulate(
+            latency='0.5 ms',
+            cluster={'device': {'step_time': f'{step} s'}, **stragglers},
+            stop={'rounds': 45},
+            training={'gossip': {'protocol': 'pairwise'}},
+        ).groups[0]
+
+    group = run(STEP)
+    split, faster = split_rounds(group), split_rounds(run(STEP / 100))
+    assert split.fractions['compute'] > 0.5
+    assert saving('compute', split) == pytest.approx(1 - faster.seconds / split.seconds, abs=0.15)
+    assert limited_by(group, 'time_per_round') == 'computing and latency'
 
 
 def test_a_slow_worker_is_named(simulate):
