@@ -25,6 +25,13 @@ def is_rate_kept(group: Group) -> bool:
     return rate_walk(group).get('outcome') in ('limit', 'no_effect')
 
 
+def has_rate_in_vary(group: Group) -> bool:
+    """Return whether a group's learning rate is a key of `vary`."""
+    run = group.first
+    rate = rate_of(run.scenario)
+    return rate is not None and rate.key in map(run.standard_key, run.vary)
+
+
 def can_tune(groups: Sequence[Group]) -> bool:
     """Return whether nothing in a study was tuned, and `--tune` would act on it."""
     if any(group.first.manifest.get('tuned') for group in groups):

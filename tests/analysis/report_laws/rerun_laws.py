@@ -113,6 +113,9 @@ def following_the_advice_removes_it(screen, seed):
     if 'replace the target' in screen.caveat:
         scenario['stop'].pop('accuracy', None)
         scenario['evaluate'].pop('target', None)
+    if 'instead of <code>vary' in screen.caveat:
+        for key in overrides['search']['over']:
+            del scenario['vary'][key]
     if '--tune' in screen.caveat:
         if seed % 3 == 0:
             tuned = Screen(replace(settings, seeds=1), screen.folder, tune=True)

@@ -191,3 +191,10 @@ def test_the_caveat_on_step_sizes_precedes_that_on_the_average_model(run):
     }
     caveat = r'Caveat: ASP has \S+ times the step size of \w+; tune the learning rates with --tune'
     assert re.search(caveat, text_of(run(changes)))
+
+
+def test_a_sweep_over_the_rate_is_advised_a_search_that_replaces_it(run):
+    text = text_of(run({'variants': SYNC, 'vary': {LR: [0.05, 0.1]}}))
+    advice = re.search(r'tune the learning rates with (search: .*}) instead of vary', text)
+    followed = run({'variants': SYNC, **YAML(typ='safe').load(advice[1])})
+    assert 'step size' not in text_of(followed)
