@@ -26,6 +26,7 @@ pytestmark = pytest.mark.filterwarnings('ignore::bosphorus.BosphorusWarning')
 
 SEED = os.environ.get('BOSPHORUS_TEST_SEED', '0')
 LONGER = 10
+SECONDS = 0.06
 TOP_K = [{'top_k': {'k': 32}}, 'error_feedback']
 FAMILIES = {
     'cluster': {
@@ -69,7 +70,9 @@ def generate(number):
     names = rng.sample(list(FAMILIES[family]), 2 if is_sweep else rng.choice([2, 3]))
     rounds = rng.choice([3, 6] if family == 'federated' else [10, 20])
     scenario = {
-        'stop': rng.choice([{'rounds': rounds}, {'epochs': 2}, {'time': '0.06 s', 'rounds': 30}]),
+        'stop': rng.choice(
+            [{'rounds': rounds}, {'epochs': 2}, {'time': f'{SECONDS} s', 'rounds': 30}]
+        ),
         'evaluate': {'every': rng.choice(['auto', '1 epoch', '5 rounds', '10 rounds'])},
         'cluster': {
             'topology': {'star': {'workers': 5, 'servers': 1}},
@@ -165,9 +168,15 @@ def check_finer_evaluation(scenario, study, out):
     fine = simulate(scenario | {'evaluate': {'every': '1 round'}}, out)
     assert claims(fine) == claims(study)
     text = ' '.join([caveat_line(study), *notes(study)])
+    # More work until the same `stop.time` is the result, and not a larger budget.
+    seconds = column(study, 'simulated_seconds')
+    timed = {key for key in seconds if 'time' in scenario['stop'] and all(seconds[key] == SECONDS)}
+    pairs = [pair for pair in claims(study) if not timed.issuperset(pair)]
+    if timed == seconds.keys():
+        assert not re.search(r'used \S+ times the ', text)
     for spent in ('simulated_seconds', 'bytes', 'samples'):
         budgets = column(study, spent)
-        if any(budgets[a].mean() >= 2 * budgets[b].mean() for a, b in claims(study)):
+        if any(budgets[a].mean() >= 2 * budgets[b].mean() for a, b in pairs):
             assert ' times the ' in text, spent
 
 

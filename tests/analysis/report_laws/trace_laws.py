@@ -17,17 +17,20 @@ def curve(run, metric):
     return rows[(rows.metric == metric) & (rows.device == -1)]
 
 
+def end_times(messages):
+    return messages.delivered_ns.where(messages.delivered_ns >= 0, messages.sent_ns)
+
+
 def cost_to_target(run, by, target):
     scores, messages = curve(run, 'test_accuracy'), run.table('messages')
     hits = scores[scores.value >= target]
     if hits.empty:
         return np.inf
     time = hits.time_ns.iloc[0]
-    ended = messages.delivered_ns.where(messages.delivered_ns >= 0, messages.sent_ns)
     return {
         'time_to_target': time / 1e9,
         'rounds_to_target': hits.step.iloc[0],
-        'bytes_to_target': messages.carried_bytes[ended <= time].sum(),
+        'bytes_to_target': messages.carried_bytes[end_times(messages) <= time].sum(),
     }[by]
 
 
@@ -54,8 +57,13 @@ def recompute(run, by, target):
         return np.nan
     seconds = counted_seconds(run)
     arrived = messages[(messages.delivered_ns >= 0) & (messages.bytes > 0)]
-    counted = arrived[arrived.delivered_ns <= rounds.end_ns.max()]
-    busiest = max(counted.groupby(side).bytes.sum().max() for side in ('source', 'target'))
+    # A message that a crash cut short counts for its sender, with the part that was transmitted.
+    sent = messages[end_times(messages) <= rounds.end_ns.max()]
+    received = sent[sent.delivered_ns >= 0]
+    busiest = max(
+        sent.groupby('source').carried_bytes.sum().max(),
+        received.groupby('target').bytes.sum().max(),
+    )
     latencies = (arrived.delivered_ns - arrived.first_sent_ns) / 1e9
     return {
         'final_accuracy': scores.value.iloc[-1],
