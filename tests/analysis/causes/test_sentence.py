@@ -144,21 +144,32 @@ def test_an_asynchronous_leader_is_called_so(simulate, name, training, remark):
     assert f'with {name}{remark}, largely' in sentence(study)
 
 
-@pytest.mark.parametrize('stragglers', [{}, slow_worker(10)], ids=['equal', 'slow worker'])
-def test_computing_during_a_longer_exchange_is_not_the_only_limit(simulate, stragglers):
+@pytest.mark.parametrize(
+    ('protocol', 'latency', 'cluster', 'limit'),
+    [
+        ('pairwise', '0.5 ms', {}, 'computing and latency'),
+        ('pairwise', '0.5 ms', slow_worker(10), 'computing and latency'),
+        ('push', '0.1 ms', {'topology': {'star': {'workers': 4}}}, 'computing'),
+    ],
+    ids=['waits for an exchange', 'one worker never waits', 'waits for a timer'],
+)
+@pytest.mark.filterwarnings('ignore:Models arrived while peers')
+def test_the_gain_of_asynchronous_gossip_from_faster_devices_matches_a_rerun(
+    simulate, protocol, latency, cluster, limit
+):
     def run(step):
         return simulate(
-            latency='0.5 ms',
-            cluster={'device': {'step_time': f'{step} s'}, **stragglers},
+            latency=latency,
+            cluster={'device': {'step_time': f'{step} s'}, **cluster},
             stop={'rounds': 45},
-            training={'gossip': {'protocol': 'pairwise'}},
+            training={'gossip': {'protocol': protocol}},
         ).groups[0]
 
     group = run(STEP)
     split, faster = split_rounds(group), split_rounds(run(STEP / 100))
     assert split.fractions['compute'] > 0.5
     assert saving('compute', split) == pytest.approx(1 - faster.seconds / split.seconds, abs=0.15)
-    assert limited_by(group, 'time_per_round') == 'computing and latency'
+    assert limited_by(group, 'time_per_round') == limit
 
 
 def test_a_slow_worker_is_named(simulate):
