@@ -28,8 +28,7 @@ def is_rate_kept(group: Group) -> bool:
 def has_rate_in_vary(group: Group) -> bool:
     """Return whether a group's learning rate is a key of `vary`."""
     run = group.first
-    rate = rate_of(run.scenario)
-    return rate is not None and rate.key in map(run.standard_key, run.vary)
+    return varies_rate([run.scenario], map(run.standard_key, run.vary))
 
 
 def can_tune(groups: Sequence[Group]) -> bool:
