@@ -113,7 +113,7 @@ def following_the_advice_removes_it(screen, seed):
     if 'replace the target' in screen.caveat:
         scenario['stop'].pop('accuracy', None)
         scenario['evaluate'].pop('target', None)
-    if 'remove the rate from <code>vary' in screen.caveat:
+    if 'search' in overrides and 'remove the learning rate from <code>vary' in screen.caveat:
         for key in overrides['search']['over']:
             del scenario['vary'][key]
     if '--tune' in screen.caveat:

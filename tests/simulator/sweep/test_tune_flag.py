@@ -193,11 +193,11 @@ def test_the_caveat_on_step_sizes_precedes_that_on_the_average_model(run):
     assert re.search(caveat, text_of(run(changes)))
 
 
-def test_a_sweep_over_the_rate_is_advised_a_search_that_replaces_it(run):
+def test_the_tuning_advice_works_for_a_learning_rate_sweep(run):
     modes = {'training.parameter_server.sync': ['bsp', 'asp']}
     study = {'training': 'parameter_server', 'vary': modes}
     text = text_of(run(study | {'vary': modes | {LR: [0.05, 0.1]}}))
-    advice = re.search(r'rates with (search: .*}), and remove the rate from vary', text)
+    advice = re.search(r'rates with (search: .*}), and remove the learning rate from vary', text)
     followed = run(study | YAML(typ='safe').load(advice[1]))
     assert len(followed.runs) == 2
     assert 'step size' not in text_of(followed)
