@@ -18,6 +18,7 @@ COSTS: Final = {
         wins='reached {target} with the fewest samples',
         by_ratio=True,
         to_target=True,
+        axis='epochs',
         on_clients='client_samples_to_target',
         **ON_TEST_SET,
     ),

@@ -147,6 +147,8 @@ class Measure(NamedTuple):
         The heading for the node or link behind its value.
     terms : str
         Words that users write for it, although its name lacks them.
+    axis : str
+        For a cost to a target, the axis of the learning curves along which it grows.
     """
 
     title: str
@@ -181,6 +183,7 @@ class Measure(NamedTuple):
     beside: str = ''
     place: str = ''
     terms: str = ''
+    axis: Literal['', 'seconds', 'rounds', 'bytes', 'epochs'] = ''
 
     @property
     def counts_bytes(self) -> bool:

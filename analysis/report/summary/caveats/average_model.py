@@ -23,19 +23,13 @@ from analysis.report.summary.outcomes import (
 from analysis.report.summary.sentence import Phrase, as_code, compose
 
 _OF_AVERAGE: Final = {'test_accuracy': 'average_model_accuracy', 'test_loss': 'average_model_loss'}
-_AXES: Final = {
-    'time_to_target': 'seconds',
-    'rounds_to_target': 'rounds',
-    'bytes_to_target': 'bytes',
-    'samples_to_target': 'epochs',
-}
 _REMAINING_GAP: Final = 0.25  # fraction of a lead below which the scoring explains it
 
 
 def average_model_agrees(study: Study, comparisons: Sequence[Comparison]) -> Iterator[Phrase]:
     """Name the variants whose average model would overtake or match a variant that is ahead."""
     criterion = study.sentence_criterion
-    metric = _OF_AVERAGE.get(criterion.target_curve if criterion.by in _AXES else criterion.curve)
+    metric = _OF_AVERAGE.get(criterion.target_curve if criterion.measure.axis else criterion.curve)
     if metric is None or criterion.worst or study.unlike:
         return
     for pair in comparisons:
@@ -82,7 +76,7 @@ def _value(criterion: Criterion, metric: str, run: Run) -> float:
     if criterion.target is None or not criterion.to_target:
         return float(run.summary[metric])
     records = curve(run)
-    axis = _AXES[criterion.by]
+    axis = criterion.measure.axis
     costs = records[axis][records[metric].map(criterion.target.is_met)]
     if costs.empty:
         return inf

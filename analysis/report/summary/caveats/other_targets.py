@@ -24,7 +24,6 @@ from analysis.restored.targets import Target
 _FACTORS: Final = (0.9, 1.1, 0.7, 1.25, 0.5, 1.5, 0.4, 2.0, 0.35, 3.0)
 _MAX_SHIFT: Final = 0.15  # of an accuracy
 _MAX_RATIO: Final = 2.0  # of another metric
-_AXES: Final = {'time': 'seconds', 'samples': 'epochs'}  # other costs have a column of their name
 
 
 def lead_holds_at_nearby_targets(
@@ -37,7 +36,7 @@ def lead_holds_at_nearby_targets(
     for ahead, behind, test in comparisons:
         if not test.significant or ahead.first not in winners:
             continue
-        reversals = (target for target in targets if _is_ahead(criterion.by, behind, ahead, target))
+        reversals = (target for target in targets if _is_ahead(criterion, behind, ahead, target))
         if target := next(reversals, None):
             yield compose(
                 'The winner depends on the target: for a target of {:g}, {} is significantly ahead '
@@ -69,18 +68,17 @@ def _nearby_targets(criterion: Criterion) -> list[Target]:
     ]
 
 
-def _is_ahead(by: str, group: Group, rival: Group, target: Target) -> bool:
+def _is_ahead(criterion: Criterion, group: Group, rival: Group, target: Target) -> bool:
     """Return whether *group* reaches *target* at a significantly lower cost than *rival*."""
     # The test reads further tables of each run, and most rivals are ahead in no seed.
-    cost = by.removesuffix('_to_target')
-    axis = _AXES.get(cost, cost)
+    axis = criterion.measure.axis
     costs = {run.seed: _first_cost(run, target, axis) for run in rival.runs}
     if not any(_first_cost(run, target, axis) < costs.get(run.seed, inf) for run in group.runs):
         return False
     group, rival = with_target((group, rival), target)
-    criterion = Criterion((group, rival), by)
-    test = criterion.test(rival, group)
-    return test.significant and criterion.is_worse(test)
+    at_target = Criterion((group, rival), criterion.by)
+    test = at_target.test(rival, group)
+    return test.significant and at_target.is_worse(test)
 
 
 @once
