@@ -33,7 +33,7 @@ def rate_curves(ax: Axes, curves: Sequence[RateCurve], *, kind: Kind, label: str
         trace(line, variant=curve.variant, name=curve.label)
         for rate, value in curve.values.items():
             if value is None:
-                choice = ', the chosen rate' if rate == curve.chosen else ''
+                choice = ', the chosen learning rate' if rate == curve.chosen else ''
                 tip = f'{curve.label}: failed at {rate:g}{choice}'
                 failed.setdefault(rate, {})[curve.variant] = tip
             elif rate == curve.chosen:

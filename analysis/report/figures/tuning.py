@@ -39,13 +39,13 @@ def tuning_figure(study: Study) -> Figure | None:
         return None
     tuned = [*filter(rate_walk, design.groups)]
     caption = (
-        'Mean over the seeds of the trials, which use no test data. Ring: the chosen rate. '
-        'Trials have few seeds, so a neighboring rate with a similar result may be better.'
+        'Mean over the seeds of the trials, which use no test data. Ring: the chosen learning '
+        'rate. Trials have few seeds, so a neighboring value with a similar result may be better.'
     )
     if any(max(trial_seed_counts(walk)) > walk['seeds'] for walk in map(rate_walk, tuned)):
         caption += (
-            ' The leading rates ran with more seeds than the others, and a tie went to the one '
-            "nearest the scenario's rate."
+            ' The leading learning rates ran with more seeds than the others, and a tie went to '
+            "the one nearest the scenario's."
         )
     if any(None in _results(group, _plotted_field(group)).values() for group in tuned):
         caption += ' Cross: a seed failed, diverged or missed the target.'
