@@ -17,7 +17,7 @@ from analysis.ranking.measures import Criterion
 from analysis.ranking.significance import paired_test
 from analysis.reading.load import Run
 from analysis.values.endings import TOTALS, ending, stop_limit
-from analysis.wording.text import count, number, quantity
+from analysis.wording.text import count, format_range, number, quantity
 
 UNEQUAL: Final = 2.0
 """Ratio from which a report states that a variant had a larger budget than its rival."""
@@ -92,8 +92,7 @@ def common_budget(groups: Sequence[Group]) -> str:
     spent = _amounts_spent(groups, column)
     if column == 'simulated_seconds':
         return quantity(min(spent), 'seconds')
-    ends = dict.fromkeys(number(end, 2) for end in (min(spent), max(spent)))
-    return count(' to '.join(ends), column)
+    return count(format_range(number(min(spent), 2), number(max(spent), 2)), column)
 
 
 def common_limit(groups: Sequence[Group]) -> str:

@@ -333,6 +333,17 @@ def join_items(items: Sequence[str], word: str = 'and') -> str:
     return f'{", ".join(items[:-1])} {word} {items[-1]}'
 
 
+def format_range(low: str | int, high: str | int) -> str:
+    """Format the ends of a range, or one value if they are equal.
+
+    Examples
+    --------
+    >>> format_range(3, 5), format_range('0.9', '0.9')
+    ('3 to 5', '0.9')
+    """
+    return str(low) if low == high else f'{low} to {high}'
+
+
 def at_delta(deltas: Sequence[float]) -> str:
     """Format differential privacy deltas as a suffix such as ' at δ = 1e-05'.
 

@@ -14,7 +14,7 @@ from analysis.report.summary.headline import says_untested
 from analysis.report.tables.columns import RECOVERY
 from analysis.report.tables.results import Table, shown_conditions, shows_epsilon
 from analysis.values.scored_data import mixed_scopes_note, scored_data_note
-from analysis.wording.text import at_delta
+from analysis.wording.text import at_delta, format_range
 from simulator.results.measures import MEASURES, METRICS
 
 
@@ -67,7 +67,7 @@ def _seeds(study: Study, table: Table) -> str:
     if not is_random and (table.is_sweep or not has_random_columns):
         return 'The results do not depend on the seed.'
     counts = sorted({len(group.runs) for group in study.groups})
-    seeds = ' to '.join(dict.fromkeys(map(str, (counts[0], counts[-1]))))
+    seeds = format_range(counts[0], counts[-1])
     spread = 'One seed.' if seeds == '1' else f'Mean ± standard deviation over {seeds} seeds.'
     if is_random:
         is_untested = counts[0] < SEEDS and len(study.groups) > 1 and not says_untested(study)

@@ -28,7 +28,7 @@ from analysis.report.summary.sentence import (
     join_list,
     join_words,
 )
-from analysis.wording.text import join_items
+from analysis.wording.text import format_range, join_items
 
 Cell = tuple[int, int]
 Rank = Callable[[Sequence[Group]], Answer]
@@ -143,7 +143,7 @@ class Failures:
         else:
             ordered = sorted(groups, key=lambda group: mean_of(metric.completed(group)))
             ends = map(metric.format_completed, (ordered[0], ordered[-1]))
-            values = ' to '.join(dict.fromkeys(ends))
+            values = format_range(*ends)
         missed = ', short of the target' * bool(self._study.missed)
         return compose('{} was {}{}', metric.subject, values, missed)
 

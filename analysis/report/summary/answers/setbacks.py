@@ -12,6 +12,7 @@ from analysis.report.summary.answer import Answer
 from analysis.report.summary.answers.learning import Learning
 from analysis.report.summary.outcomes import has_no_mean, subject, where_group
 from analysis.report.summary.sentence import Phrase, compose, join_few
+from analysis.wording.text import format_range
 
 _MOST: Final = 0.5  # of the accuracy above chance
 # A gap to a rival, or in a study of speed, must also exceed this. Short runs differ by less
@@ -35,7 +36,7 @@ def omitted_setbacks(study: Study, answer: Answer) -> list[Phrase]:
     if not (groups := score.ranked(lowest.values())[::-1]):
         return []
     names = [subject(design, group.index) for group in groups]
-    values = ' to '.join(dict.fromkeys(map(score.format_mean, (groups[0], groups[-1]))))
+    values = format_range(score.format_mean(groups[0]), score.format_mean(groups[-1]))
     noun = 'an accuracy of ' * (study.criterion.by not in (score.by, 'worst_accuracy'))
     where = where_group(study, *groups)
     verb = 'had low accuracy'
