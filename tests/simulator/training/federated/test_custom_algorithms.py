@@ -296,7 +296,7 @@ def test_the_manual_example_gives_the_same_results_everywhere(tmp_path, monkeypa
 
     report = command('check', 'damped.py')
     assert 'damped' in report
-    assert 'changes nothing' not in report
+    assert 'The algorithm works with' in report
     arguments = ['case.yaml', '--plugin', 'damped.py', '--jobs', '2', '--out', 'file']
     command('run', *arguments, '--no-report')
     cell = (
