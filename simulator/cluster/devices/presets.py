@@ -1,7 +1,7 @@
 """GPU presets, either calibrated against measurements or derived from data sheets.
 
 A stack holds the constants that depend on the software. `tests/fit_presets.py` fits its step-time
-constants, and docs/validation.md lists the sources.
+constants, and tests/validation/README.md lists the sources.
 """
 
 from __future__ import annotations
