@@ -179,6 +179,8 @@ def test_the_view_knows_whom_a_rule_accepts(run, training):
     }
     if training == 'parameter_server':
         del changes['cluster.topology']
+    if training == 'gossip':  # the first model that a peer sends has no update to scale
+        changes['adversary.workers']['applied_to'] = 'models'
     curve = run(changes).curves('accepted_workers')
     assert curve['rejected_attackers'].tolist() == [0, 1, 1, 1, 1]
     assert curve['accepted_workers'].tolist() == [6, 5, 5, 5, 5]
