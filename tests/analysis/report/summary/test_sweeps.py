@@ -119,6 +119,13 @@ def test_a_grid_credits_the_servers_if_workers_alone_do_not_help(tmp_path, order
     assert 'times the samples' not in screen
 
 
+def test_the_cause_is_not_about_a_third_variant_that_is_further_behind(tmp_path):
+    """By its settings, "no interleaving" lies between the two plans that the answer compares."""
+    screen = screen_of('parallelism/llama3_70b', tmp_path)
+    assert re.match(r'Best plan .* for interleaved pipeline\.', screen)
+    assert 'Why: With interleaved pipeline' in screen
+
+
 def test_workers_that_only_lengthen_the_round_get_no_credit(tmp_path):
     screen = screen_of(SERVER_BOUND | {'vary': {WORKERS: [2, 8]}}, tmp_path)
     assert re.search(r"4 times the samples but takes (3\.9|4\.0) times as long.*'s link", screen)
