@@ -26,7 +26,7 @@ def omitted_setbacks(study: Study, answer: Answer) -> list[Phrase]:
     score = learning.score
     if score.by != 'final_accuracy':
         return []
-    falls, laggards = _find_setbacks(study, learning)
+    falls, laggards = _find_setbacks(study, learning, 0.0 if learning.is_asked else _WIDE_GAP)
     setbacks = score.ranked([*falls, *laggards])
     # The table of a sweep of speed has no accuracies, so a quoted speed would hide the loss.
     is_speed_sweep = is_cost(study.criterion) and not (learning.is_asked or study.compared)
@@ -42,6 +42,9 @@ def omitted_setbacks(study: Study, answer: Answer) -> list[Phrase]:
     verb = 'had low accuracy'
     if learning.is_asked and all(group in falls for group in groups):
         verb = 'also collapsed' if any(group.index in stated for group in falls) else 'collapsed'
+        wide_falls, _ = _find_setbacks(study, learning, _WIDE_GAP)
+        if not all(group in wide_falls for group in groups):
+            verb = 'sometimes learned little'
     return [
         compose('; {} reached {}only {}{}', join_few(names), noun, values, where),
         compose('; {} {}', join_few(names), verb),
@@ -49,10 +52,11 @@ def omitted_setbacks(study: Study, answer: Answer) -> list[Phrase]:
     ]
 
 
-def _find_setbacks(study: Study, learning: Learning) -> tuple[list[Group], list[Group]]:
+def _find_setbacks(
+    study: Study, learning: Learning, min_fall: float
+) -> tuple[list[Group], list[Group]]:
     """Return the groups far below the best of their variant, and those far below a rival."""
     design = study.design
-    min_fall = 0.0 if learning.is_asked else _WIDE_GAP
     if study.compared:
         return [], _far_below_best(learning, [study.compared], _WIDE_GAP)
     lines = [[group for _, group in design.along(v)] for v in range(len(design.variants))]

@@ -98,6 +98,18 @@ def test_a_sweep_of_speed_gives_a_loss_of_accuracy(tmp_path):
     assert f'reached an accuracy of only {lowest:.3f}' in results.headline
 
 
+@pytest.mark.parametrize(('scale', 'verb'), [(1, 'sometimes learned little'), (2, 'collapsed')])
+def test_only_a_wide_fall_is_called_a_collapse(make_study, scale, verb):
+    lines = {  # long names leave no room for the values
+        'SGD with a large batch and a schedule': (0.30, 0.45, 0.45),
+        'local SGD with outer Nesterov momentum': (0.35, 0.36, 0.36),
+        'plain averaging of models': (0.17, 0.30, 0.40),
+    }
+    results = sweep((2, 4, 8), **{name: [scale * x for x in line] for name, line in lines.items()})
+    text = text_of(make_study(results, by='final_accuracy', vary=WORKERS))
+    assert f'plain averaging of models {verb}' in text
+
+
 def test_a_small_loss_is_left_to_the_table(make_study):
     results = sweep((2, 8), median=(0.9, 0.8), mean=(0.8, 0.9), krum=(0.7, 0.5))
     assert 'krum' not in text_of(make_study(results, by='final_accuracy', vary=WORKERS))
