@@ -74,6 +74,7 @@ def check_optimum(
             return verdict
         kinds = expected_kinds & attempt.outcome.warnings.keys()
         is_settled = True
+        first_miss = attempt.miss
         is_short = attempt.miss > TOLERANCE and attempt.shortfall > TOLERANCE / 2
         if is_short and (rounds > QUICK or subject.is_measured) and not kinds:
             attempt, is_settled = _run_until_settled(lab, attempt, features, remains)
@@ -90,7 +91,8 @@ def check_optimum(
             return _exempt(lab, original, attempt, features, exemption)
         if rounds > QUICK and kinds:
             return Verdict('warned', outcome.warnings[min(kinds)])
-        if rounds > NOISY and _is_persistent(misses):
+        # A larger learning rate amplifies an oscillation, which would then look persistent.
+        if rounds > NOISY and _is_persistent([*misses[:-1], min(first_miss, attempt.miss)]):
             break
     detail = (
         f'Expected the worker weights {format_weights(setup.promised_prediction() - 1)}, found '
