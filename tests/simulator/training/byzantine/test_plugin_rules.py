@@ -113,7 +113,11 @@ def test_in_gossip_weights_come_from_the_graph_with_the_peer_first(run, rule):
     rows = {tuple(weights.round(6).tolist()) for weights in seen}
     assert rows == {(0.75, 0.25), (0.35, 0.25, 0.4), (0.6, 0.4)}
     assert custom['test_loss'] == pytest.approx(built_in['test_loss'], rel=1e-5)
-    assert not text
+    if rule == 'average':
+        assert not text
+    else:
+        assert text.startswith('clipping is applied to whole models')
+        assert text.endswith('such as `self_centered_clipping`.')
 
 
 def test_an_inner_rule_gets_the_selected_rows_with_their_weights():
