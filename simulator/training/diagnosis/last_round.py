@@ -70,7 +70,7 @@ def is_overdue(board: Scoreboard) -> bool:
 
 
 def _describe_blocker(board: Scoreboard) -> str:
-    """Return what has kept the nodes waiting for long, and the remedy, or '' if nothing has."""
+    """Describe the outage or lost message behind a long wait and its remedy, or return ''."""
     cluster = board.cluster
     waited = board.now - board.last_round_at
     mean_round = board.last_round_at / max(1, board.rounds)

@@ -172,16 +172,14 @@ class PacketEncoder:
         """
         copy = self._graph.derive(np.copy, model, like=model)
         size = self._experiment.wire_bytes(1) * model.length
-        node.outgoing['known', place] = model, copy
-        count, total = node.outgoing.get(('sent', place), (0, 0.0))
-        node.outgoing['sent', place] = count, total + size
+        self.record_uncompressed(node, place, model, copy, size)
         return copy, size
 
     def record_uncompressed(
-        self, node: NodeState, place: Place, model: Vector, size: float
+        self, node: NodeState, place: Place, model: Vector, public: Vector, size: float
     ) -> None:
-        """Make a model that was sent before compression starts the public copy."""
-        node.outgoing['known', place] = model, model
+        """Record that *model* was sent whole, and that *public* is the receivers' copy of it."""
+        node.outgoing['known', place] = model, public
         count, total = node.outgoing.get(('sent', place), (0, 0.0))
         node.outgoing['sent', place] = count, total + size
 
