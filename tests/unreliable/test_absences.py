@@ -84,6 +84,22 @@ def test_a_failed_request_takes_a_round_trip(traced, fault):
     assert durations == pytest.approx([2 * (0.01 + 0.01)] * 2)
 
 
+@pytest.mark.parametrize(
+    'fault',
+    [{'partition': {'nodes': 1, 'at': '0 s'}}, {'crash': {'devices': 1, 'at': '0 s'}}],
+    ids=str,
+)
+def test_a_server_does_not_wait_for_an_absent_worker_to_upload_the_model(fault):
+    """The updates are compressed, so a round is much shorter than the upload of a whole model."""
+    training = {'gauntlet': {'inner_steps': 2, 'compression': ['two_bit', 'error_feedback']}}
+    cluster = {
+        'link': LINK | {'upload': '100 kb/s'},
+        'overrides': {'links': {'6-7': {'bandwidth': '100 Mb/s'}}},  # the server's
+    }
+    absent, healthy = (learn(training, cluster | {'faults': f}, servers=1) for f in ([fault], []))
+    assert absent.seconds == pytest.approx(healthy.seconds, rel=0.05)
+
+
 def test_a_cut_off_pairwise_peer_keeps_the_pace_of_the_others(traced):
     fault = {'partition': {'nodes': 1, 'at': '100 ms', 'until': '250 ms'}}
     training = {'gossip': {'protocol': 'pairwise', 'overlay': 'ring'}}
