@@ -77,11 +77,14 @@ class Line:
         return [*self.span, *self.inner]
 
     @property
-    def rank(self) -> tuple[bool, float, str]:
-        """A key that sorts the best line first: at the end of a numeric sweep, or on average."""
-        scored = self.groups[-1:] if self.design.axis else self.groups
-        mean = fmean(map(self.criterion.mean, scored))
-        return [*self.places][-1] not in self.groups, self.criterion.key(mean), self.name
+    def rank(self) -> tuple[int, float, str]:
+        """A key that sorts the best line first: by its missing results, and then on average.
+
+        Only a baseline value shows which end of a sweep is the harder one. That end then decides.
+        """
+        has_direction = self.design.axis and self.design.reference is not None
+        mean = fmean(map(self.criterion.mean, self.groups[-1:] if has_direction else self.groups))
+        return len(self.places) - len(self.groups), self.criterion.key(mean), self.name
 
     def where(self, group: Group, *, again: bool = False) -> str:
         """Name the condition of a group, or return '' if the sweep does not apply to it."""

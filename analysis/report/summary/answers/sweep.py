@@ -22,10 +22,13 @@ from analysis.report.summary.outcomes import (
     against_best,
     compare_groups,
     describe_misses,
+    has_no_mean,
     largest_lead,
     leads,
+    variant_name,
+    where_group,
 )
-from analysis.report.summary.sentence import EMPTY, Phrase, join_words
+from analysis.report.summary.sentence import EMPTY, Phrase, compose, join_words
 
 
 def sweep(study: Study, groups: Sequence[Group]) -> Answer:
@@ -43,11 +46,34 @@ def sweep(study: Study, groups: Sequence[Group]) -> Answer:
     ending = join_words(
         describe_leads(study, by_place), misses or _target_range(study), separator='; '
     )
-    answer = _describe(study, lines_of(criterion, _line_design(study)), ending)
-    answer = _with_comparisons(study, answer, by_place)
+    lines = lines_of(criterion, _line_design(study))
+    answer = _with_comparisons(study, _describe(study, lines, ending), by_place)
+    if design.baseline is not None and not (design.axis or lines[0].is_listed):
+        answer = _with_largest_gap(study, answer)
     return answer._replace(
         named=[group for pair in answer.explained for group in pair.groups] or answer.named,
         failed=[group.first for group in failed.values()],
+    )
+
+
+def _with_largest_gap(study: Study, answer: Answer) -> Answer:
+    """Add the largest effect against the baseline, which ranges over all conditions would hide."""
+    criterion = study.sentence_criterion
+    pairs = [
+        pair
+        for pair in _against_baseline(study)
+        if pair.test.significant and not any(has_no_mean(criterion, g) for g in pair.groups)
+    ]
+    if not pairs:
+        return answer
+    [pair] = largest_lead(criterion, pairs)
+    results = [
+        compose('{} for {}', criterion.format_mean(g), variant_name(study, g)) for g in pair.groups
+    ]
+    where = where_group(study, pair.ahead)
+    clause = compose('; the largest clear gap was{}: {}, versus {}', where, *results)
+    return answer.with_clause(clause)._replace(
+        stated=[pair, *answer.stated], quoted=[*(answer.quoted or ()), *pair.groups]
     )
 
 

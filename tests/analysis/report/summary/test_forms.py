@@ -89,6 +89,23 @@ def test_many_conditions_without_an_order_give_their_extremes(make_study):
     )
 
 
+def test_similar_ranges_do_not_hide_a_gap_to_the_baseline(make_study):
+    results = sweep(('a', 'b', 'c', 'd'), smart=(1, 2, 5, 9), fifo=(1, 4, 6, 9))
+    compare = {'by': 'makespan', 'baseline': 'fifo'}
+    study = make_study(results, by='makespan', vary='training.placement.scheduler', compare=compare)
+    assert text_of(study).endswith('gap was with b: 2 s for smart, versus 4 s for fifo.')
+
+
+@pytest.mark.parametrize('direction', [1, -1])
+def test_the_best_and_the_worst_do_not_depend_on_which_end_is_harder(make_study, direction):
+    times = {'best': (9, 3), 'b': (20, 1), 'c': (30, 5), 'd': (40, 4), 'worst': (55, 2)}
+    results = sweep((2, 8), **{name: ends[::direction] for name, ends in times.items()})
+    assert re.findall(r's with (\w+)', text_of(make_study(results, vary=WORKERS))) == [
+        'best',
+        'worst',
+    ]
+
+
 def test_a_sweep_claims_no_lead_and_no_direction_without_a_test(make_study):
     results = {('ring', 2): [1], ('ring', 8): [2], ('tree', 2): [5], ('tree', 8): [9]}
     study = make_study(results, vary=WORKERS)
