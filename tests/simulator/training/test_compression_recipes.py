@@ -7,6 +7,7 @@ import numpy as np
 import pytest
 
 import bosphorus
+from bosphorus.plugin import algorithm
 
 pytestmark = pytest.mark.slow
 
@@ -243,3 +244,24 @@ def test_a_timing_only_run_warns_if_its_throughput_mixes_both_phases():
     options = {'learning': learning, 'compression': ['float16']}
     assert 'before and after' in warnings_of(simulate('ddp', start_compression_iter=2, **options))
     assert 'before and after' not in warnings_of(simulate('ddp', **options))
+
+
+@algorithm
+def staggered(node):
+    """Run synchronous SGD in which worker 0 is one round ahead."""
+    if node.id == 0:
+        node.finish()
+    while True:
+        gradient = yield node.gradient(node.model)
+        node.apply((yield node.all_reduce(gradient)))
+        node.finish()
+
+
+def test_members_in_different_rounds_warn_that_their_masks_differ():
+    assert 'their masks differed' in warnings_of(simulate(staggered, compression=[SHARED]))
+    assert 'masks' not in warnings_of(simulate(staggered, compression=[SHARED], exchange='gather'))
+
+
+def test_a_group_on_both_sides_of_the_start_of_compression_names_that_cause():
+    with pytest.raises(bosphorus.BosphorusError, match='have passed `start_compression_iter`'):
+        simulate(staggered, compression=TOP_K, start_compression_iter=2)
