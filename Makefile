@@ -35,7 +35,7 @@ test-slow: .test-dependencies
 ON_DEVICE = $(filter $(addsuffix %,$(or $(only),tests)),$(shell grep '^tests' tests/on_device.txt))
 test-torch: .kernel $(VENV)/.ready-torch
 	$(PYTEST) -m torch $(or $(only),$$(grep -rlE --include='*.py' 'mark\.torch|loops\.marks' tests))
-	$(if $(ON_DEVICE),$(PYTEST) -n 0 -m torch --device=$(or $(device),standin) $(ON_DEVICE))
+	$(if $(ON_DEVICE),$(PYTEST) -m torch --device=$(or $(device),standin) $(ON_DEVICE))
 
 # Test every algorithm with every single feature. only='^optimum/scaffold/' selects cells,
 # and features=2 adds one cell per pair of features, which takes hours.

@@ -12,7 +12,7 @@ from tests.combinations.subjects import SUBJECTS
 from tests.selection import hash_of
 
 WORKERS = 12
-ROUNDS = 24
+ROUNDS = 12  # as many follow the return of a crashed worker as precede it
 ATTEMPTS = 200
 FAULTS = [
     None,
