@@ -89,15 +89,40 @@ def test_a_failed_request_takes_a_round_trip(traced, fault):
     [{'partition': {'nodes': 1, 'at': '0 s'}}, {'crash': {'devices': 1, 'at': '0 s'}}],
     ids=str,
 )
-def test_a_server_does_not_wait_for_an_absent_worker_to_upload_the_model(fault):
-    """The updates are compressed, so a round is much shorter than the upload of a whole model."""
+def test_an_absent_worker_does_not_prolong_a_servers_rounds(fault):
+    """The updates are compressed, so a round is much shorter than a whole model's transfer."""
     training = {'gauntlet': {'inner_steps': 2, 'compression': ['two_bit', 'error_feedback']}}
     cluster = {
-        'link': LINK | {'upload': '100 kb/s'},
+        'link': LINK | {'bandwidth': '100 kb/s'},
         'overrides': {'links': {'6-7': {'bandwidth': '100 Mb/s'}}},  # the server's
     }
-    absent, healthy = (learn(training, cluster | {'faults': f}, servers=1) for f in ([fault], []))
-    assert absent.seconds == pytest.approx(healthy.seconds, rel=0.05)
+    options = {'rounds': 10, 'workers': 6, 'servers': 1, 'learning': LEARNING | {'model': 'mlp'}}
+    absent = train(training, cluster=cluster | {'faults': [fault]}, **options)
+    healthy = train(training, cluster=cluster, **options)
+    assert absent.seconds <= healthy.seconds
+
+
+def test_a_servers_failed_request_takes_a_packet_even_without_latency(traced):
+    durations = []
+
+    def worker(node):
+        yield node.sleep(1)
+
+    def server(node):
+        yield node.sleep(0.001)  # a crash would end an open request at once
+        for _ in node.rounds():
+            start = node.now
+            yield node.ask(0, 'model', model=node.model)
+            durations.append(node.now - start)
+
+    traced(
+        algorithm(worker=worker)(server),
+        {'rounds': 3},
+        topology={'star': {'workers': 2, 'servers': 1}},
+        link=LINK | {'latency': '0 s'},
+        faults=[{'crash': {'devices': 0, 'at': '0 s'}}],
+    )
+    assert durations == pytest.approx([1500 * 8 / 100e6] * 3)
 
 
 def test_a_cut_off_pairwise_peer_keeps_the_pace_of_the_others(traced):
