@@ -80,9 +80,10 @@ class Line:
     def rank(self) -> tuple[int, float, str]:
         """A key that sorts the best line first: by its missing results, and then on average.
 
-        Only a baseline value shows which end of a sweep is the harder one. That end then decides.
+        Only a baseline value at one end shows which end is the harder one. That end then decides.
         """
-        has_direction = self.design.axis and self.design.reference is not None
+        design = self.design
+        has_direction = design.axis and design.reference in (0, len(design.conditions) - 1)
         mean = fmean(map(self.criterion.mean, self.groups[-1:] if has_direction else self.groups))
         return len(self.places) - len(self.groups), self.criterion.key(mean), self.name
 

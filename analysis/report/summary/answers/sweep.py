@@ -22,11 +22,10 @@ from analysis.report.summary.outcomes import (
     against_best,
     compare_groups,
     describe_misses,
-    has_no_mean,
     largest_lead,
     leads,
     variant_name,
-    where_group,
+    where_all,
 )
 from analysis.report.summary.sentence import EMPTY, Phrase, compose, join_words
 
@@ -48,7 +47,8 @@ def sweep(study: Study, groups: Sequence[Group]) -> Answer:
     )
     lines = lines_of(criterion, _line_design(study))
     answer = _with_comparisons(study, _describe(study, lines, ending), by_place)
-    if design.baseline is not None and not (design.axis or lines[0].is_listed):
+    gives_ranges = not (design.axis or lines[0].is_listed)
+    if design.baseline is not None and gives_ranges and not failed:  # a miss is the largest gap
         answer = _with_largest_gap(study, answer)
     return answer._replace(
         named=[group for pair in answer.explained for group in pair.groups] or answer.named,
@@ -58,20 +58,17 @@ def sweep(study: Study, groups: Sequence[Group]) -> Answer:
 
 def _with_largest_gap(study: Study, answer: Answer) -> Answer:
     """Add the largest effect against the baseline, which ranges over all conditions would hide."""
-    criterion = study.sentence_criterion
-    pairs = [
-        pair
-        for pair in _against_baseline(study)
-        if pair.test.significant and not any(has_no_mean(criterion, g) for g in pair.groups)
-    ]
-    if not pairs:
+    design, criterion = study.design, study.sentence_criterion
+    if not (pairs := [pair for pair in _against_baseline(study) if pair.test.significant]):
         return answer
     [pair] = largest_lead(criterion, pairs)
     results = [
         compose('{} for {}', criterion.format_mean(g), variant_name(study, g)) for g in pair.groups
     ]
-    where = where_group(study, pair.ahead)
-    clause = compose('; the largest clear gap was{}: {}, versus {}', where, *results)
+    # A variant that lacks the swept key has the same runs under all conditions.
+    places = [p for p in range(len(design.conditions)) if {*pair.groups} <= {*design.under(p)}]
+    template = '; the largest clear gap to the baseline was {}: {}, versus {}'
+    clause = compose(template, where_all(design, places), *results)
     return answer.with_clause(clause)._replace(
         stated=[pair, *answer.stated], quoted=[*(answer.quoted or ()), *pair.groups]
     )

@@ -89,11 +89,30 @@ def test_many_conditions_without_an_order_give_their_extremes(make_study):
     )
 
 
-def test_similar_ranges_do_not_hide_a_gap_to_the_baseline(make_study):
-    results = sweep(('a', 'b', 'c', 'd'), smart=(1, 2, 5, 9), fifo=(1, 4, 6, 9))
-    compare = {'by': 'makespan', 'baseline': 'fifo'}
-    study = make_study(results, by='makespan', vary='training.placement.scheduler', compare=compare)
-    assert text_of(study).endswith('gap was with b: 2 s for smart, versus 4 s for fifo.')
+@pytest.mark.parametrize(
+    ('last', 'ending'),
+    [
+        (9, 'gap to the baseline was with b: 2 s for smart, versus 4 s for fifo.'),
+        (None, 'fifo missed the target with d.'),
+    ],
+)
+def test_similar_ranges_do_not_hide_a_gap_to_the_baseline(make_study, last, ending):
+    results = sweep(('a', 'b', 'c', 'd'), smart=(1, 2, 5, 9), fifo=(1, 4, 6, last))
+    study = make_study(results, vary=RULE, compare={'by': 'time_to_target', 'baseline': 'fifo'})
+    assert text_of(study).endswith(ending)
+
+
+def test_the_gap_to_a_baseline_without_the_swept_key_names_its_condition(run):
+    attacks = ['sign_flip', 'label_flip', 'alie', 'ipm']
+    results = run(
+        stop={'rounds': 6},
+        adversary={'workers': {'count': 1, 'attack': 'sign_flip'}},
+        variants={'clean': {'adversary': None}, 'attacked': {}},
+        vary={'adversary.workers.attack': attacks, 'seed': [1, 2, 3, 4, 5]},
+        compare={'by': 'final_loss', 'baseline': 'clean'},
+    )
+    losses = results.totals().groupby('adversary.workers.attack', observed=True)['test_loss'].mean()
+    assert re.search(f'gap to the baseline was [^:]*{losses.idxmax()}', results.headline)
 
 
 @pytest.mark.parametrize('direction', [1, -1])
