@@ -284,7 +284,7 @@ def shorten_caption(caption):
 
 def _description(study, figure):
     """Return the alternative text of a figure."""
-    design = study.design
+    design = (study.worst_case or study).design
     over = design.axis or ('condition' if len(design.conditions) > 1 else '')
     over = over or figure.panels[0].title.removeprefix('by ')
     variants = '; '.join(filter(None, design.variants)) if len(design.variants) > 1 else ''
