@@ -13,10 +13,14 @@ from pathlib import Path
 
 LOCK = Path('.ci', 'constraints.txt')  # relative, because pip splits PIP_CONSTRAINT at spaces
 LOCKED = {'PIP_CONSTRAINT': LOCK, 'PIP_BUILD_CONSTRAINT': LOCK}
-COMPILE = 'from simulator.cluster.engine.compiling import compile_kernel; compile_kernel()'
+# At a low priority, because pip and the warm-up run one after the other, and take longer together.
+COMPILE = (
+    'import os; os.nice(10); '
+    'from simulator.cluster.engine.compiling import compile_kernel; compile_kernel()'
+)
 # Writes the bytecode of the modules that a run imports, and Matplotlib's list of fonts.
 WARM_UP = (
-    'import os; os.nice(5); import simulator.cli, simulator.api, simulator.runner; '
+    'import simulator.cli, simulator.api, simulator.runner; '
     'from analysis.report.render.files import warm_up; warm_up()'
 )
 
@@ -38,7 +42,7 @@ def main(folder, extra=''):
         subprocess.run([sys.executable, '-m', 'venv', '--clear', folder], check=True)
     with nullcontext() if extra else compiling(folder):
         problem = install(folder, extra)
-        if not (extra or problem):  # the compilation outlasts pip, and leaves a core idle
+        if not (extra or problem):
             start(folder, WARM_UP).wait()
     if problem:
         return problem
