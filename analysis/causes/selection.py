@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Sequence
 from itertools import combinations
+from statistics import fmean
 from typing import Final
 
 from analysis.causes.attribution import CAUSES
@@ -33,6 +34,9 @@ def main_causes(slower: Split, faster: Split | None = None) -> tuple[str, ...]:
     def closed(causes: tuple[str, ...]) -> float:
         """Estimate the fraction of the gap that closes without *causes* in both variants."""
         other = faster.seconds_without(causes) if faster else 0.0
+        if faster and 'outage' in causes:
+            # An outage can cost time under another cause: a quorum then needs the slow worker.
+            other = min(other, fmean(run.round_before_outages for run, _ in faster.traced))
         remaining = slower.seconds_without(causes)
         if faster:
             remaining += (_REPLAY_ERROR if is_replayed else _BOUND_ERROR) * (faster.seconds - other)

@@ -347,6 +347,25 @@ def test_a_client_with_more_data_is_not_called_slow(simulate, clients):
     )
 
 
+def test_a_crash_that_narrows_a_gap_is_not_called_its_cause(simulate):
+    """After the crash, the backup workers' quorum needs the slow worker."""
+    study = simulate(
+        cluster={
+            'topology': {'star': {'workers': 4, 'servers': 1}},
+            'stragglers': {'slow_nodes': {'nodes': [0], 'factor': 10}},
+            'faults': [{'crash': {'devices': 3, 'at': '2 rounds'}}],
+        },
+        training={'parameter_server': {'sync': {'bsp': {'timeout': '40 ms'}}}},
+        variants={
+            'BSP': {},
+            'backup': {'training': {'parameter_server': {'sync': {'backup': {'wait_for': 3}}}}},
+        },
+        stop={'rounds': 10},
+    )
+    assert 'with BSP' in sentence(study)
+    assert not sentence(study).endswith('because of outages.')
+
+
 def test_an_outage_is_not_called_a_slow_worker(simulate):
     fault = {'device_down': {'devices': [1], 'at': '1.5 ms', 'until': '41.5 ms'}}
     study = simulate(cluster={'faults': [fault]})
