@@ -16,7 +16,7 @@ LOCKED = {'PIP_CONSTRAINT': LOCK, 'PIP_BUILD_CONSTRAINT': LOCK}
 # At a low priority, because pip and the warm-up run one after the other, and take longer together.
 COMPILE = (
     'import os; os.nice(10); '
-    'from simulator.cluster.engine.compiling import compile_kernel; compile_kernel()'
+    'from simulator.cluster.engine.compiling import compile_kernel; compile_kernel(rare={rare})'
 )
 # Writes the bytecode of the modules that a run imports, and Matplotlib's list of fonts.
 WARM_UP = (
@@ -40,7 +40,7 @@ def main(folder, extra=''):
     print(f'Installing {purpose} dependencies into {folder} (about a minute).', flush=True)
     if not extra:
         subprocess.run([sys.executable, '-m', 'venv', '--clear', folder], check=True)
-    with nullcontext() if extra else compiling(folder):
+    with compiling(folder, extra):
         problem = install(folder, extra)
         if not (extra or problem):
             start(folder, WARM_UP).wait()
@@ -52,15 +52,17 @@ def main(folder, extra=''):
     return None
 
 
-def compiling(folder):
+def compiling(folder, extra):
     """Compile the network kernel in the background while pip installs the other packages.
 
     Failures are ignored here: `install` reports pip errors, and the first run compiles any function
     that is not cached.
     """
-    if pip(folder, 'numba', 'networkx', '--only-binary=:all:', **LOCKED):
+    if extra == 'dev':  # the tests also need the parts that the demo does not
+        return start(folder, COMPILE.format(rare=True))
+    if extra or pip(folder, 'numba', 'networkx', '--only-binary=:all:', **LOCKED):
         return nullcontext()
-    return start(folder, COMPILE)
+    return start(folder, COMPILE.format(rare=False))
 
 
 def start(folder, command):
