@@ -36,7 +36,7 @@ def main_causes(slower: Split, faster: Split | None = None) -> tuple[str, ...]:
         other = faster.seconds_without(causes) if faster else 0.0
         if faster and 'outage' in causes:
             # An outage can cost time under another cause: a quorum then needs the slow worker.
-            other = min(other, fmean(run.round_before_outages for run, _ in faster.traced))
+            other = min(other, fmean(run.round_time_before_outages for run, _ in faster.traced))
         remaining = slower.seconds_without(causes)
         if faster:
             remaining += (_REPLAY_ERROR if is_replayed else _BOUND_ERROR) * (faster.seconds - other)

@@ -12,7 +12,7 @@ from tests.combinations.subjects import SUBJECTS
 from tests.selection import hash_of
 
 WORKERS = 12
-ROUNDS = 12  # as many follow the return of a crashed worker as precede it
+ROUNDS = 12  # leaves six rounds after a crashed worker returns
 ATTEMPTS = 200
 FAULTS = [
     None,
