@@ -4,7 +4,6 @@ from __future__ import annotations
 
 from collections.abc import Sequence
 from itertools import combinations
-from statistics import fmean
 from typing import Final
 
 from analysis.causes.attribution import CAUSES
@@ -36,7 +35,8 @@ def main_causes(slower: Split, faster: Split | None = None) -> tuple[str, ...]:
         other = faster.seconds_without(causes) if faster else 0.0
         if faster and 'outage' in causes:
             # An outage can cost time under another cause: a quorum then needs the slow worker.
-            other = min(other, fmean(run.round_time_before_outages for run, _ in faster.traced))
+            healthy = sum(weight * run.round_time_before_outages for run, weight in faster.traced)
+            other = min(other, healthy)
         remaining = slower.seconds_without(causes)
         if faster:
             remaining += (_REPLAY_ERROR if is_replayed else _BOUND_ERROR) * (faster.seconds - other)

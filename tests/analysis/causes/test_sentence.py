@@ -347,13 +347,14 @@ def test_a_client_with_more_data_is_not_called_slow(simulate, clients):
     )
 
 
-def test_a_crash_that_narrows_a_gap_is_not_called_its_cause(simulate):
+@pytest.mark.parametrize('at', ['0 s', '0.5 ms', '2 rounds'])
+def test_a_crash_that_narrows_a_gap_is_not_called_its_cause(simulate, at):
     """After the crash, the backup workers' quorum needs the slow worker."""
     study = simulate(
         cluster={
             'topology': {'star': {'workers': 4, 'servers': 1}},
             'stragglers': {'slow_nodes': {'nodes': [0], 'factor': 10}},
-            'faults': [{'crash': {'devices': 3, 'at': '2 rounds'}}],
+            'faults': [{'crash': {'devices': 3, 'at': at}}],
         },
         training={'parameter_server': {'sync': {'bsp': {'timeout': '40 ms'}}}},
         variants={
@@ -364,6 +365,19 @@ def test_a_crash_that_narrows_a_gap_is_not_called_its_cause(simulate):
     )
     assert 'with BSP' in sentence(study)
     assert not sentence(study).endswith('because of outages.')
+
+
+@pytest.mark.parametrize('at', ['0 s', '2 rounds'])
+def test_a_crash_that_opens_a_gap_is_called_its_cause(simulate, at):
+    """Without the crash, the timeout has no effect."""
+    study = simulate(
+        cluster={'faults': [{'crash': {'devices': 3, 'at': at}}]},
+        variants={
+            timeout: {'training': {'parameter_server': {'sync': {'bsp': {'timeout': timeout}}}}}
+            for timeout in ('10 ms', '100 ms')
+        },
+    )
+    assert sentence(study).endswith('because of outages.')
 
 
 def test_an_outage_is_not_called_a_slow_worker(simulate):
