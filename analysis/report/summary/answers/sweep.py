@@ -39,27 +39,28 @@ def sweep(study: Study, groups: Sequence[Group]) -> Answer:
         if g in groups and criterion.failed_seeds(g)
     }
     misses = describe_misses(study, failed) if failed else EMPTY
+    requested = _against_baseline(study)
     # Ranking all pairs is slow, and the lead cannot change unless the baseline variant is beaten.
-    is_beaten = any(ahead.index != design.baseline for ahead, _ in leads(_against_baseline(study)))
+    is_beaten = any(ahead.index != design.baseline for ahead, _ in leads(requested))
     by_place = contests(study) if is_beaten or design.baseline is None else {}
     ending = join_words(
         describe_leads(study, by_place), misses or _target_range(study), separator='; '
     )
     lines = lines_of(criterion, _line_design(study))
-    answer = _with_comparisons(study, _describe(study, lines, ending), by_place)
+    answer = _with_comparisons(study, _describe(study, lines, ending), by_place, requested)
     gives_ranges = not (design.axis or lines[0].is_listed)
     if design.baseline is not None and gives_ranges and not failed:  # a miss is the largest gap
-        answer = _with_largest_gap(study, answer)
+        answer = _with_largest_gap(study, answer, requested)
     return answer._replace(
         named=[group for pair in answer.explained for group in pair.groups] or answer.named,
         failed=[group.first for group in failed.values()],
     )
 
 
-def _with_largest_gap(study: Study, answer: Answer) -> Answer:
+def _with_largest_gap(study: Study, answer: Answer, requested: Sequence[Comparison]) -> Answer:
     """Add the largest effect against the baseline, which ranges over all conditions would hide."""
     design, criterion = study.design, study.sentence_criterion
-    if not (pairs := [pair for pair in _against_baseline(study) if pair.test.significant]):
+    if not (pairs := [pair for pair in requested if pair.test.significant]):
         return answer
     [pair] = largest_lead(criterion, pairs)
     results = [
@@ -136,12 +137,13 @@ def _describe(study: Study, lines: Sequence[Line], ending: Phrase) -> Answer:
     return Answer(result, quoted, quoted=quoted)
 
 
-def _with_comparisons(study: Study, answer: Answer, by_place: Mapping[int, Verdict]) -> Answer:
+def _with_comparisons(
+    study: Study, answer: Answer, by_place: Mapping[int, Verdict], requested: Sequence[Comparison]
+) -> Answer:
     """Add the comparisons whose premises are checked, and select the one to explain."""
     design, criterion = study.design, study.sentence_criterion
     verdicts = by_place.values()
     ranked = [pair for verdict in verdicts for pair in against_best(verdict)]
-    requested = _against_baseline(study)
     if not requested and not ranked:
         return _between_conditions(study, answer)
     pairs = requested or ranked
