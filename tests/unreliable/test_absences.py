@@ -125,6 +125,30 @@ def test_a_servers_failed_request_takes_a_packet_even_without_latency(traced):
     assert durations == pytest.approx([1500 * 8 / 100e6] * 3)
 
 
+@pytest.mark.parametrize(('sender', 'reply_seconds'), [(0, 0.01), (2, 0)], ids=['worker', 'server'])
+def test_a_lost_task_takes_a_round_trip(traced, sender, reply_seconds):
+    """A task takes 10 ms on the link, and the route has a latency of 10 ms."""
+    durations = []
+
+    def program(node):
+        for _ in node.rounds():
+            yield node.sleep(1)
+            if node.id == sender:
+                start = node.now
+                node.assign(1, 'task', data=bytes(125_000))
+                yield node.receive('lost')
+                durations.append(node.now - start)
+
+    traced(
+        algorithm(worker=program)(program),
+        {'rounds': 3},
+        topology={'star': {'workers': 2, 'servers': 1}},
+        faults=[{'partition': {'nodes': 1, 'at': '0 s'}}],
+        **DATAGRAMS,
+    )
+    assert durations[:2] == pytest.approx([0.01 + reply_seconds + 2 * 0.01] * 2)
+
+
 def test_a_cut_off_pairwise_peer_keeps_the_pace_of_the_others(traced):
     fault = {'partition': {'nodes': 1, 'at': '100 ms', 'until': '250 ms'}}
     training = {'gossip': {'protocol': 'pairwise', 'overlay': 'ring'}}
