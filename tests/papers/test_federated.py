@@ -342,6 +342,7 @@ def test_local_layers_stay_on_the_client(simulate, name, depth):
     ('norm', 'more', 'count'),
     [('after', [], 2 * 8), ('before', [], 3 * 8), ('after', ['*feed_forward'], 2 * 8 + 40)],
 )
+@pytest.mark.slow
 def test_fedbn_keeps_every_layer_norm_of_a_transformer_local(simulate, norm, more, count):
     learning = {
         'data': {'parity': {'samples': 300, 'length': 3}},

@@ -182,6 +182,7 @@ def test_local_steps_move_running_statistics_as_gradients_would():
     assert together.running(0) == pytest.approx(apart.running(0), rel=1e-5)
 
 
+@pytest.mark.slow
 def test_large_models_are_computed_on_all_processors_to_the_same_bits():
     model = mlp(DIGITS.task, hidden=[9000])
     assert 2 * model.footprint(4) > CACHE  # no two workers fit

@@ -45,6 +45,7 @@ def test_a_constant_feature_map_is_dead():
 
 
 @pytest.mark.parametrize('model', [linear, partial(mlp, hidden=[8, 8], batch_norm=True), cnn])
+@pytest.mark.slow
 def test_layer_norms_combine_to_the_gradient_norm(model):
     learning = draw(model)
     found = look(learning, learning.initial, 'gradient_norms')

@@ -51,6 +51,7 @@ def test_word_vectors_come_from_the_model_embedding():
 
 
 @pytest.mark.parametrize('make', [lstm, gru, transformer])
+@pytest.mark.slow
 def test_greedy_decoding_picks_the_likeliest_next_token(make):
     rng = np.random.default_rng(1)
     model = make(NEXT)
