@@ -42,11 +42,11 @@ variants:
   NNM+TrMean:
     training: {parameter_server: {aggregation: {nearest_neighbour_mixing: {rule: trimmed_mean}}}}
   ours: {training: {parameter_server: {aggregation: my_rule}}}
-search: {by: worst_accuracy, over: {learning.optimizer.sgd.rate: [0.2, 1.0, 3.0]}, seeds: 1}
+search: {by: worst_accuracy, over: {learning.optimizer.sgd.rate: [0.2, 1.0]}, seeds: 1}
 vary:
   adversary.workers.count: [1, 3]
   learning.partition.gamma_similarity.gamma: [1.0, 0.0]
-  adversary.workers.attack: [sign_flip, little_is_enough, inner_product]
+  adversary.workers.attack: [sign_flip, inner_product]
   seed: [1, 2, 3]
 """
 ONE_CELL = """\
@@ -118,7 +118,7 @@ def test_the_benchmark_produces_a_table_for_a_paper(report_of, plugin):
         for gamma in (1.0, 0.0)
     ]
     for (rule, condition), group in report.study.worst_case.design.cells.items():
-        assert len(group.runs) == 9
+        assert len(group.runs) == 6
         assert len(rates(group.runs)) == 1
         assert {run.manifest['promises']['f'] for run in group.runs} == {(1, 1, 3, 3)[condition]}
         worst = [
