@@ -49,13 +49,13 @@ _RELATED_CATEGORIES = {
     'optimizers': ('training',),
     'aggregation': ('training', 'all_reduces'),
     'models': ('profiles',),
-    'profiles': ('models',),
     'stragglers': ('faults',),
     'topologies': ('overlays',),
 }
 """The categories whose components users look for in each category.
 
 Elsewhere, an equal name is a coincidence: a `linear` schedule is not the `linear` model.
+Profiles have no entry, because training `resnet18` is another experiment than simulating its costs.
 """
 
 
