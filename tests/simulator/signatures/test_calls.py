@@ -99,7 +99,7 @@ USES = {
             'attacks',
             'view',
             'return -view',
-            '(called with view = a View with deviation, f, honest, mean, memory, model',
+            '(called with view = a View with deviation, f, gradient, honest, loss, mean, memory',
         ),
         (
             'models',
