@@ -84,15 +84,22 @@ def test_names_are_unique():
     assert len({*names}) == len(names) == len(FILES)
 
 
+def test_scenarios_are_short_and_start_with_a_comment():
+    """The entries of a sweep do not count, because a benchmark needs many attacks."""
+    for file in FILES:
+        text = file.read_text()
+        lines = text.splitlines()
+        entries = re.findall(r'(?m)^ +- ', text.partition('\nvary:')[2])
+        assert lines[0].startswith('# ') and lines[1].startswith('#'), file
+        assert len(lines) - len(entries) <= 50, file
+
+
 @pytest.mark.slow
 def test_a_scenario_asks_a_question_gets_a_headline_and_reruns_to_the_same_bytes(file, tmp_path):
     """The assertions share one test, because loading and running a scenario is expensive.
 
     The runs are cut short, so the headline need not give the right answer.
     """
-    lines = file.read_text().splitlines()
-    assert lines[0].startswith('# ') and lines[1].startswith('#')
-    assert len(lines) <= 50
     with use_plugins(own(file)) as plugins:
         specs = select_runs(file)
         assert '?' in specs[0].scenario.question
