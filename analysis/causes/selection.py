@@ -35,7 +35,7 @@ def main_causes(slower: Split, faster: Split | None = None) -> tuple[str, ...]:
         other = faster.seconds_without(causes) if faster else 0.0
         if faster and 'outage' in causes:
             # An outage can cost time under another cause: a quorum then needs the slow worker.
-            healthy = sum(weight * run.round_time_before_outages for run, weight in faster.traced)
+            healthy = sum(weight * run.healthy_round_time for run, weight in faster.traced)
             other = min(other, healthy)
         remaining = slower.seconds_without(causes)
         if faster:

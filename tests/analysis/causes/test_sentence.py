@@ -368,16 +368,36 @@ def test_a_crash_that_narrows_a_gap_is_not_called_its_cause(simulate, at):
 
 
 @pytest.mark.parametrize('at', ['0 s', '2 rounds'])
-def test_a_crash_that_opens_a_gap_is_called_its_cause(simulate, at):
+@pytest.mark.parametrize('timeouts', [('3 ms', '7 ms'), ('10 ms', '100 ms')], ids=str)
+def test_a_crash_that_opens_a_gap_is_called_its_cause(simulate, at, timeouts):
     """Without the crash, the timeout has no effect."""
     study = simulate(
         cluster={'faults': [{'crash': {'devices': 3, 'at': at}}]},
         variants={
             timeout: {'training': {'parameter_server': {'sync': {'bsp': {'timeout': timeout}}}}}
-            for timeout in ('10 ms', '100 ms')
+            for timeout in timeouts
         },
     )
     assert sentence(study).endswith('because of outages.')
+
+
+@pytest.mark.parametrize(
+    ('timeout', 'leader'),
+    [('3 ms', {'backup': {'wait_for': 7}}), ('13 ms', {'bsp': {'timeout': '10 ms'}})],
+    ids=['unknown pace', 'small gap'],
+)
+def test_a_cause_that_the_estimate_misses_is_not_ruled_out(simulate, timeout, leader):
+    """The workers are equal, so the crash causes the whole gap."""
+    policies = {'BSP': {'bsp': {'timeout': timeout}}, 'leader': leader}
+    study = simulate(
+        cluster={'faults': [{'crash': {'devices': 3, 'at': '0 s'}}]},
+        variants={
+            name: {'training': {'parameter_server': {'sync': sync}}}
+            for name, sync in policies.items()
+        },
+    )
+    assert 'with BSP' in sentence(study)
+    assert 'no single cause' not in sentence(study)
 
 
 def test_an_outage_is_not_called_a_slow_worker(simulate):

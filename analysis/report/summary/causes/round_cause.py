@@ -109,12 +109,14 @@ def name_handicap(criterion: Criterion, pair: Comparison) -> str:
 def _supported_reason(pair: Comparison, slower: Split, faster: Split) -> str:
     """Word the cause of longer rounds as far as the evidence goes, or return ''."""
     cause = _cause_of_gap(slower, faster)
+    if not cause:  # a single cause may still exist, within the error of its estimate
+        return ''
     groups = slower.group, faster.group
     test = Criterion(groups, 'time_per_round').test(*groups)
     if pair.test.significant or (test.significant and test.effect > 0):
         return _because(cause)
     # The parts of a run share all that its seed samples once, such as the speeds of devices.
-    if cause and test.too_few_seeds and _has_longer_rounds(*groups):
+    if test.too_few_seeds and _has_longer_rounds(*groups):
         return f'in these runs {_because(cause)}'
     return ''
 
