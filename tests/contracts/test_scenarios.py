@@ -85,7 +85,7 @@ def test_names_are_unique():
 
 
 def test_scenarios_are_short_and_start_with_a_comment():
-    """The entries of a sweep do not count, because a benchmark needs many attacks."""
+    """A sweep's values and exclusions do not count, because a benchmark needs many attacks."""
     for file in FILES:
         text = file.read_text()
         lines = text.splitlines()
