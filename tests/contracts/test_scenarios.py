@@ -85,13 +85,15 @@ def test_names_are_unique():
 
 
 def test_scenarios_are_short_and_start_with_a_comment():
-    """A sweep's values and exclusions do not count, because a benchmark needs many attacks."""
+    """The benchmark and the stress test need many attacks, so their list entries do not count."""
     for file in FILES:
         text = file.read_text()
         lines = text.splitlines()
-        entries = re.findall(r'(?m)^ +- ', text.partition('\nvary:')[2])
+        length = len(lines)
+        if file.parent.name == 'byzantine' and file.stem in ('benchmark', 'stress_test'):
+            length -= len(re.findall(r'(?m)^ +- ', text.partition('\nvary:')[2]))
         assert lines[0].startswith('# ') and lines[1].startswith('#'), file
-        assert len(lines) - len(entries) <= 50, file
+        assert length <= 50, file
 
 
 @pytest.mark.slow

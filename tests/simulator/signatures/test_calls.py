@@ -99,7 +99,10 @@ USES = {
             'attacks',
             'view',
             'return -view',
-            '(called with view = a View with deviation, f, gradient, honest, loss, mean, memory',
+            (
+                '(called with view = a View with deviation, f, gradient, honest, loss, mean, '
+                'memory, model'
+            ),
         ),
         (
             'models',
