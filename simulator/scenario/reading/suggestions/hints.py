@@ -55,7 +55,7 @@ _RELATED_CATEGORIES = {
 """The categories whose components users look for in each category.
 
 Elsewhere, an equal name is a coincidence: a `linear` schedule is not the `linear` model.
-Profiles have no entry, because training `resnet18` is another experiment than simulating its costs.
+Profiles have no entry, because training a model and simulating its costs are different experiments.
 """
 
 
