@@ -400,6 +400,50 @@ def test_a_cause_that_the_estimate_misses_is_not_ruled_out(simulate, timeout, le
     assert 'no single cause' not in sentence(study)
 
 
+LATE_WORKERS = {
+    'device': {'slow_device': {'devices': 0, 'factor': 10, 'at': '0 s'}},
+    'link': {'slow_link': {'links': '0-9', 'factor': 20_000, 'at': '0 s'}},
+}
+
+
+@pytest.mark.parametrize('late', LATE_WORKERS)
+@pytest.mark.parametrize(
+    'training',
+    [
+        {'parameter_server': {'sync': {'bsp': {'timeout': '4 ms'}}}},
+        {'fedavg': {'deadline': '4 ms', 'local_steps': 1}},
+    ],
+    ids=['bsp', 'fedavg'],
+)
+def test_a_deadline_that_a_live_worker_misses_is_not_called_an_outage(simulate, training, late):
+    slow, crash = LATE_WORKERS[late], {'crash': {'devices': 3, 'at': '0 s'}}
+    faults = {'healthy': [slow], 'crashed': [slow, crash]}
+    variants = {name: {'cluster': {'faults': faults[name]}} for name in faults}
+    healthy, crashed = simulate(training=training, variants=variants, stop={'rounds': 8}).groups
+    assert split_rounds(crashed).seconds == pytest.approx(split_rounds(healthy).seconds, rel=0.01)
+    assert seconds(crashed, 'outage') == 0
+
+
+@pytest.mark.parametrize('late', LATE_WORKERS)
+def test_outages_that_stall_a_quorum_are_not_blamed_for_its_lead(simulate, late):
+    """Without the outages, the quorum would skip the late worker and lead by as much."""
+    variants = {
+        'BSP': server(sync={'bsp': {'timeout': '48 ms'}}),
+        'backup': server(sync={'backup': {'wait_for': 7}}),
+    }
+    outages = [
+        {'crash': {'devices': 3, 'at': '0 s'}},
+        {'device_down': {'devices': 4, 'at': '0.5 ms', 'until': '12 ms'}},
+    ]
+    gaps = []
+    for faults in ([], outages):
+        study = simulate(cluster={'faults': [LATE_WORKERS[late], *faults]}, variants=variants)
+        slower, faster = map(split_rounds, study.groups)
+        gaps.append(slower.seconds - faster.seconds)
+    assert gaps[0] == pytest.approx(gaps[1], rel=0.2)
+    assert not sentence(study).endswith('because of outages.')
+
+
 def test_an_outage_is_not_called_a_slow_worker(simulate):
     fault = {'device_down': {'devices': [1], 'at': '1.5 ms', 'until': '41.5 ms'}}
     study = simulate(cluster={'faults': [fault]})
