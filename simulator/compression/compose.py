@@ -98,10 +98,11 @@ def default_exchange(choices: Sequence[Choice[CompressorProperties]]) -> Exchang
 
 
 def _declared_exchange(stage: Choice[CompressorProperties], *, has_feedback: bool) -> ExchangeKind:
+    if stage.options.get(stage.properties.merge_option):
+        return 'merge'
     if has_feedback and stage.properties.exchange_with_feedback:
         return stage.properties.exchange_with_feedback
-    exchange = stage.properties.exchange
-    return exchange(**stage.options) if callable(exchange) else exchange
+    return stage.properties.exchange
 
 
 def problems(choices: Sequence[Choice]) -> Iterator[tuple[int, str]]:

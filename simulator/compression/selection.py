@@ -168,7 +168,7 @@ def _unfit_random_k(*, scaled: bool, **_: Any) -> str:
     stage='selection',
     valid=check_amount,
     unfit=_unfit_random_k,
-    exchange=lambda *, shared=False, **_: 'merge' if shared else 'gather',
+    merge_option='shared',
     encode_passes=12,
     decode_passes=7,
 )

@@ -118,11 +118,12 @@ class CompressorProperties(Properties):
     unfit : callable
         ``(**options)``: the reason and the suggested fix if it cannot be combined with error
         feedback, for example because its error can exceed the vector's norm; otherwise ''.
-    exchange : {'gather', 'merge', 'scatter'} or callable
+    exchange : {'gather', 'merge', 'scatter'}
         How its paper combines compressed vectors in an all-reduce; the default for `exchange`.
-        A callable gets the options.
     exchange_with_feedback : {'gather', 'merge', 'scatter'}, optional
         The default when error feedback follows it, if that differs.
+    merge_option : str
+        The name of a Boolean option that makes `merge` the default, such as that of a shared mask.
     keeps_residual : bool
         Whether it is error feedback: it keeps one residual per vector, multiplied by its option
         `decay` if it has one. It is left out where nodes send differences, which already contain
@@ -147,8 +148,9 @@ class CompressorProperties(Properties):
 
     stage: Literal['selection', 'code', 'wrapper'] = 'code'
     unfit: Callable[..., str] = lambda **_: ''
-    exchange: ExchangeKind | Callable[..., ExchangeKind] = 'gather'
+    exchange: ExchangeKind = 'gather'
     exchange_with_feedback: ExchangeKind | None = None
+    merge_option: str = ''
     keeps_residual: bool = False
     sends_increments: bool = False
     applies_momentum: bool = False

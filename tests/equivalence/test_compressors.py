@@ -112,11 +112,8 @@ def test_a_schedule_acts_alike_on_gradients_and_changes(chain):
 def test_the_default_exchange_is_the_same_for_gradients_and_changes(chain):
     trained = compressed('all_reduce', chain, exchange='auto')
     compare(chain, compressed('diloco', chain, exchange='auto'), trained)
-    compressor = COMPRESSORS.read(chain[0])
-    declared = compressor.properties
+    declared = COMPRESSORS.read(chain[0]).properties
     exchange = (chain[1:] and declared.exchange_with_feedback) or declared.exchange
-    if callable(exchange):
-        exchange = exchange(**compressor.options)
     gathers = exchange == 'gather' or declares(chain, 'sends_increments')
     compare(chain, trained, compressed(SERVER, chain), None if gathers else 'exchange')
 

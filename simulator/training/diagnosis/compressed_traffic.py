@@ -35,14 +35,11 @@ def _all_reduce_remedy(settings: Settings, channel: Channel) -> str:
         return ''
     cause = "In this all-reduce, each worker receives every other worker's packet."
     for stage in settings.compression:
-        if (
-            not stage.is_custom
-            and stage.options.get('shared') is False
-            and _fits('merge', settings)
-        ):
+        option = stage.properties.merge_option
+        if stage.options.get(option) is False and _fits('merge', settings):
             return (
-                f'{cause} To sum them in transit, set `shared: true` in `{stage.name}`, and leave '
-                '`exchange` at `auto`.'
+                f'{cause} To sum them in transit, set `{option}: true` in `{stage.name}`, and '
+                'leave `exchange` at `auto`.'
             )
     for exchange in ('scatter', 'merge'):
         if _fits(exchange, settings):
