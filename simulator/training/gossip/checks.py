@@ -131,7 +131,9 @@ def _check_protocol(info: RunInfo, *, protocol: Choice, **options: Any) -> Itera
         if is_set(option, options[option]):
             yield f'{name} does not support `{option}`, because it {why}. Remove `{option}`.'
     if protocol.is_custom and (calls := calls_by_host(protocol.properties.uses, ['worker'])):
-        worker_calls = calls['worker']
+        worker_calls = set(calls['worker'])
+        if 'mix' in worker_calls:  # its default weights come from the overlay
+            worker_calls.add('neighbors')
         for option, value in options.items():
             functions = NEEDS.get(option, ())
             if functions and worker_calls.isdisjoint(functions) and is_set(option, value):

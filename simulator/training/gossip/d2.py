@@ -10,6 +10,7 @@ from simulator.diagnostics.notices import warn
 from simulator.registry import ProtocolProperties
 from simulator.training.gossip.neighbors import Neighborhood
 from simulator.training.gossip.protocols import MIXES_IN_ROUNDS
+from simulator.training.gossip.run_options import check_run_options
 from simulator.training.gossip.waiting import collect_models
 from simulator.training.gossip.weights import Weighting
 from simulator.training.runtime import Node, Steps
@@ -88,6 +89,7 @@ def d2(node: Node, *, weights: Weighting = 'metropolis') -> Steps:
         The baseline in `epfml/relaysgd` at e1e332b, `algorithms.py`, which does not overlap either.
         Neither the paper's full text nor its authors' code was found.
     """
+    check_run_options(node, weights=weights)
     correction = (node.model - node.model).with_statistics(None)  # x(t) - x(t-1) + eta g(t-1)
     for _ in node.rounds():
         trained = yield node.train(node.model)

@@ -11,6 +11,7 @@ from simulator.registry import ProtocolProperties
 from simulator.training.diagnosis.finished_run import FinishedRun
 from simulator.training.diagnosis.tallies import Tally, reads
 from simulator.training.gossip.protocols import MIXES_IN_ROUNDS, Duration
+from simulator.training.gossip.run_options import check_run_options
 from simulator.training.gossip.waiting import (
     RESEND_IN_TIME,
     are_mostly_lost,
@@ -130,6 +131,7 @@ def gradient_tracking(
         instead of the gradient. Neither the papers' text nor their authors' code was found, so K-GT
         is unchecked.
     """
+    check_run_options(node, weights=weights, timeout=timeout)
     period = node.redraw_every
     zero = node.model - node.model
     correction = zero  # y - g, which is added to each gradient

@@ -2,6 +2,7 @@
 
 import inspect
 import sys
+from functools import wraps
 
 import networkx as nx
 import pytest
@@ -189,6 +190,40 @@ def test_an_algorithm_keeps_the_diagnosis_of_one_that_it_calls(name, options, te
     with use_plugins([], [Component('training', 'mine', mine)]):
         messages = warnings_of('mine', tmp_path / 'run', '1 Tflop/s')
     assert sum(text in message for message in messages) == 1
+
+
+@pytest.mark.parametrize(
+    ('name', 'option', 'value'),
+    [
+        (name, option, value)
+        for name in PROTOCOLS
+        for option, value in (('weights', 0.1), ('timeout', 1e-9))
+        if option in inspect.signature(PROTOCOLS[name]).parameters
+    ],
+)
+def test_an_argument_of_a_called_protocol_acts_or_warns(name, option, value, tmp_path):
+    def fixed(node):
+        yield from PROTOCOLS[name](node, **{option: value})
+
+    @wraps(PROTOCOLS[name])
+    def advised(node, **options):
+        yield from PROTOCOLS[name](node, **options)
+
+    def simulate(protocol, options):
+        training = {'gossip': {'protocol': {protocol: options}, 'overlay': 'ring'}}
+        summary = run(load(training).scenario, tmp_path / protocol)
+        warns = any(f'The argument `{option}`' in text for text in summary.get('warnings', []))
+        return warns, summary['consensus']
+
+    plugins = [Component('protocols', 'fixed', fixed), Component('protocols', 'advised', advised)]
+    options = {option: f'{value} s' if option == 'timeout' else value}
+    with use_plugins([], plugins):
+        warns, consensus = simulate(name, options)
+        assert not warns
+        assert simulate('advised', options) == (False, consensus)
+        warns, other_consensus = simulate('fixed', {})
+    assert warns
+    assert other_consensus != consensus
 
 
 def test_a_plugin_sees_none_of_the_builtin_tallies(tmp_path):

@@ -42,8 +42,8 @@ def public_copy(
     copies overshoots and diverges.
     """
     public = own
-    has_started = not channel.compressions.is_warmup(node.round)
-    if has_started and node.host in channel.contractions and own.is_model():
+    compresses = node.host in channel.contractions
+    if compresses and not channel.compressions.is_warmup(node.round) and own.is_model():
         public = channel.public_copy(node, message.kind, name, own)
         contraction = channel.contractions[node.host]
         if public is own and 'places' in message.runtime_info and not node.byzantine:
