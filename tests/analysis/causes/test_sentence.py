@@ -400,6 +400,32 @@ def test_a_cause_that_the_estimate_misses_is_not_ruled_out(simulate, timeout, le
     assert 'no single cause' not in sentence(study)
 
 
+@pytest.mark.parametrize(('shards', 'at'), [(4, '1 rounds'), (1, '3 rounds')])
+def test_a_crash_among_equal_workers_is_named_with_shards_and_at_the_end(simulate, shards, at):
+    crashed = {'cluster': {'faults': [{'crash': {'devices': 3, 'at': at}}]}}
+    study = simulate(
+        cluster={'topology': {'star': {'workers': 8, 'servers': shards}}},
+        variants={'healthy': {}, 'crashed': crashed},
+        **server(shards=shards, sync={'bsp': {'timeout': '100 ms'}}),
+    )
+    assert sentence(study).endswith('because of outages.')
+
+
+def test_latency_that_all_workers_pay_is_not_blamed_with_an_early_crash(simulate):
+    study = simulate(
+        latency='1 ms',
+        cluster={'faults': [{'crash': {'devices': 3, 'at': '0 s'}}]},
+        variants={time: server(sync={'bsp': {'timeout': time}}) for time in ('10 ms', '30 ms')},
+    )
+    assert sentence(study).endswith('because of outages.')
+
+
+def test_a_worker_that_never_finishes_a_step_also_misses_the_deadline(simulate):
+    faults = {'faults': [{'crash': {'devices': 3, 'at': '0 s'}}]}
+    study = simulate(cluster=slow_worker(100) | faults, **server(sync={'bsp': {'timeout': '4 ms'}}))
+    assert seconds(study.groups[0], 'wait') == pytest.approx(0.004 - STEP, rel=0.01)
+
+
 LATE_WORKERS = {
     'device': {'slow_device': {'devices': 0, 'factor': 10, 'at': '0 s'}},
     'link': {'slow_link': {'links': '0-9', 'factor': 20_000, 'at': '0 s'}},
@@ -422,6 +448,21 @@ def test_a_deadline_that_a_live_worker_misses_is_not_called_an_outage(simulate, 
     healthy, crashed = simulate(training=training, variants=variants, stop={'rounds': 8}).groups
     assert split_rounds(crashed).seconds == pytest.approx(split_rounds(healthy).seconds, rel=0.01)
     assert seconds(crashed, 'outage') == 0
+
+
+@pytest.mark.parametrize('slow_links', [[], [LATE_WORKERS['link']]], ids=['equal', 'slow link'])
+def test_a_gossip_timeout_is_an_outage_only_if_the_crash_costs_time(simulate, slow_links):
+    crash = {'crash': {'devices': 3, 'at': '0 s'}}
+    faults = {'healthy': slow_links, 'crashed': [*slow_links, crash]}
+    healthy, crashed = simulate(
+        training={'gossip': {'overlay': 'ring', 'timeout': '3 ms'}},
+        variants={name: {'cluster': {'faults': faults[name]}} for name in faults},
+    ).groups
+    cost = split_rounds(crashed).seconds - split_rounds(healthy).seconds
+    one_timeout = 0.003 / 4  # per round
+    assert cost == pytest.approx(0 if slow_links else one_timeout, abs=1e-5)
+    causes = [cause for cause in ('outage', 'wait') if seconds(crashed, cause)]
+    assert causes == ['wait' if slow_links else 'outage']
 
 
 @pytest.mark.parametrize('late', LATE_WORKERS)
