@@ -132,7 +132,7 @@ def _check_protocol(info: RunInfo, *, protocol: Choice, **options: Any) -> Itera
             yield f'{name} does not support `{option}`, because it {why}. Remove `{option}`.'
     if protocol.is_custom and (calls := calls_by_host(protocol.properties.uses, ['worker'])):
         worker_calls = set(calls['worker'])
-        if 'mix' in worker_calls:  # its default weights come from the overlay
+        if protocol.properties.receivers_option:  # it samples them from the overlay
             worker_calls.add('neighbors')
         for option, value in options.items():
             functions = NEEDS.get(option, ())

@@ -15,7 +15,7 @@ from simulator.training.runtime.node import Node, settings_of
 def check_run_options(
     node: Node, *, weights: Weighting = 'metropolis', timeout: float | None = None
 ) -> None:
-    """Warn if a protocol was called with other values than those that the run applies.
+    """Warn if a protocol was called with a value that is neither its default nor the run's.
 
     The spectral gap, attacks and crash recovery need these options before any peer starts. So
     `gossip` takes them from the scenario, and makes them the defaults of `node.mix` and
