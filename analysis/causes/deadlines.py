@@ -4,7 +4,10 @@ from __future__ import annotations
 
 from collections.abc import Set as AbstractSet
 
+import numpy as np
+import pandas as pd
 import pyarrow.compute as pc
+from numpy.typing import NDArray
 
 from analysis.metrics.activity import hosts
 from analysis.metrics.cache import once
@@ -16,59 +19,69 @@ def awaits_live_worker(run: Run, device: int, time: int, down: AbstractSet[int])
     servers = _devices(run, 'server')
     if device in down or servers & down:  # without their server, all workers are late
         return False
+    is_federated = 'clients' in run.summary
+    if is_federated and len(servers) == 1:  # an idle client waits for its server
+        [device] = servers
     if device not in servers:
         # A late model delays the whole graph, because each peer waits for its neighbors.
-        return any(down.isdisjoint(pair) for pair in _late_models(run, time))
+        sender, receiver, start, end = _overdue_models(run)
+        is_late = (start < time) & (time <= end)
+        return any(map(down.isdisjoint, zip(sender[is_late], receiver[is_late], strict=True)))
     # The steps of a collective are not rounds.
     where = (pc.field('source') == device) & (pc.field('collective') < 0)
     requests = run.arrays('messages', ['target', 'step', 'sent_ns'], where)
     is_sent = requests['sent_ns'] < time
     is_current = is_sent & (requests['step'] == requests['step'][is_sent].max(initial=0))
     begin = int(min(requests['sent_ns'][is_current], default=0))
-    answered = _senders_of_round(run, device, begin, time)
-    if 'clients' not in run.summary:
-        return bool(_workers_of(run, device) - answered - down)
-    # A federated server awaits only its sample.
-    missing = set(requests['target'][is_current].tolist()) - servers - answered
+    answered = _arrivals_of_round(run, device, begin, time)
+    if not is_federated:
+        return bool(_workers_of(run, device) - answered.keys() - down)
+    # A federated server awaits only its sample, and may ask a client several times per round.
+    asked = zip(requests['target'][is_current], requests['sent_ns'][is_current], strict=True)
+    missing = {client for client, sent in asked if answered.get(client, -1) <= sent} - servers
     if missing:
         return not missing <= down
     # It waits for clients to return, or for a download that outlasts the run and so has no trace.
     return bool(is_sent.all())
 
 
-def _late_models(run: Run, time: int) -> set[tuple[int, int]]:
-    """Return the sender and receiver of each model that is overdue at *time*.
+@once
+def _overdue_models(run: Run) -> NDArray[np.float64]:
+    """Return the senders, receivers, starts and ends of the periods in which models were overdue.
 
     A peer probes the neighbors whose models are overdue. One that has not reached that round does
     not count, because it may itself be waiting for the absent peer.
     """
-    kind, delivered = pc.field('kind'), pc.field('delivered_ns')
-    columns = ['source', 'target', 'step']
-    probes = run.table('messages', columns, (kind == 'probe') & (pc.field('sent_ns') < time))
+    kind, keys = pc.field('kind'), ['source', 'target', 'step']
+    probes = run.table('messages', [*keys, 'sent_ns'], kind == 'probe')
     if probes.empty:
-        return set()
-    where = (pc.field('activity') == 'compute') & (pc.field('start_ns') < time)
-    rounds = run.table('spans', ['device', 'step'], where).groupby('device')['step'].max().to_dict()
-    overdue = {
-        (neighbor, peer, step)
-        for peer, neighbor, step in probes.itertuples(index=False)
-        if rounds.get(peer) == step <= rounds.get(neighbor, 0)
-    }
-    if not overdue:
-        return set()
-    is_model = (kind != 'probe') & (kind != 'status')
-    is_current = pc.field('step').isin([step for _, _, step in overdue])
-    where = is_model & is_current & (delivered >= 0) & (delivered <= time)
-    arrived = run.table('messages', columns, where).itertuples(index=False)
-    return {(sender, receiver) for sender, receiver, _ in overdue.difference(arrived)}
+        return np.zeros((4, 0))
+    probes = probes.groupby(keys, as_index=False).min()
+    receiver, sender, step = (probes[key] for key in keys)
+    is_model = (kind != 'probe') & (kind != 'status') & (pc.field('delivered_ns') >= 0)
+    arrivals = run.table('messages', [*keys, 'delivered_ns'], is_model).groupby(keys).min()
+    spans = run.table('spans', ['device', 'step', 'start_ns'], pc.field('activity') == 'compute')
+    rounds = spans.groupby(['device', 'step']).min()
+    next_rounds = rounds.groupby('device').shift(-1)
+    start = np.maximum(probes['sent_ns'], _times_at(rounds, sender, step))
+    arrival = _times_at(arrivals, sender, receiver, step)
+    end = np.minimum(arrival, _times_at(next_rounds, receiver, step))
+    return np.array([sender, receiver, start, end])
 
 
-def _senders_of_round(run: Run, server: int, begin: int, end: int) -> set[int]:
-    """Return the devices whose updates reached *server* between two times, and were not stale."""
+def _times_at(times: pd.DataFrame, *keys: pd.Series) -> NDArray[np.float64]:
+    """Look up the only column of *times*. An event that never happened is infinitely late."""
+    found = times.reindex(pd.MultiIndex.from_arrays(keys))
+    return np.asarray(found.fillna(np.inf), float).ravel()
+
+
+def _arrivals_of_round(run: Run, server: int, begin: int, end: int) -> dict[int, int]:
+    """Return each sender's last arrival at *server* between two times, without stale updates."""
     delivered = pc.field('delivered_ns')
     where = (pc.field('target') == server) & (delivered >= begin) & (delivered <= end)
-    updates = run.arrays('messages', ['source', 'step'], where)
-    return set(updates['source'][updates['step'] == updates['step'].max(initial=0)].tolist())
+    updates = run.arrays('messages', ['source', 'step', 'delivered_ns'], where)
+    is_fresh = updates['step'] == updates['step'].max(initial=0)
+    return dict(zip(updates['source'][is_fresh], updates['delivered_ns'][is_fresh], strict=True))
 
 
 def _workers_of(run: Run, server: int) -> set[int]:

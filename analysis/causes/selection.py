@@ -63,8 +63,16 @@ def main_causes(slower: Split, faster: Split | None = None) -> tuple[str, ...]:
         is_specific = all(excess(part) <= excess(cause) for part in CAUSES[cause].includes)
         if is_specific and closed((cause,)) >= threshold:
             return (narrowest(cause),)
+    # The caution about outages in `closed` is no evidence for a second cause.
+    if faster and visible == ['outage'] and _outages_may_suffice(slower, faster):
+        return ()
     pairs = (pair for pair in combinations([*visible, *hidden], 2) if pair[0] in visible)
     return next((pair for pair in pairs if closed(pair) >= _REQUIRED_OF_PAIR), ())
+
+
+def _outages_may_suffice(slower: Split, faster: Split) -> bool:
+    remaining = slower.seconds_without(['outage']) - faster.seconds_without(['outage'])
+    return 1 - remaining / (slower.seconds - faster.seconds) >= _REQUIRED_OF_PAIR
 
 
 def bottlenecks(split: Split) -> tuple[str, ...]:

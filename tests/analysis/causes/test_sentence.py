@@ -420,6 +420,28 @@ def test_latency_that_all_workers_pay_is_not_blamed_with_an_early_crash(simulate
     assert sentence(study).endswith('because of outages.')
 
 
+@pytest.mark.parametrize('devices', [[3], [3, 4]], ids=str)
+def test_a_slow_worker_that_meets_both_deadlines_is_not_blamed(simulate, devices):
+    study = simulate(
+        cluster=slow_worker(10) | {'faults': [{'crash': {'devices': devices, 'at': '0 s'}}]},
+        variants={time: server(sync={'bsp': {'timeout': time}}) for time in ('20 ms', '30 ms')},
+    )
+    assert 'slow' not in sentence(study)
+    if len(devices) == 1:
+        assert sentence(study).endswith('because of outages.')
+
+
+def test_a_late_phase_of_secure_aggregation_is_not_called_an_outage(simulate):
+    """The crashed client is never asked, and the others answer only the first request in time."""
+    study = simulate(
+        latency='100 us',
+        cluster={'faults': [{'crash': {'devices': 3, 'at': '0 s'}}]},
+        training={'fedavg': {'deadline': '8 ms', 'local_steps': 1, 'secure_aggregation': {}}},
+    )
+    assert seconds(study.groups[0], 'wait') > 0
+    assert seconds(study.groups[0], 'outage') == 0
+
+
 def test_a_worker_that_never_finishes_a_step_also_misses_the_deadline(simulate):
     faults = {'faults': [{'crash': {'devices': 3, 'at': '0 s'}}]}
     study = simulate(cluster=slow_worker(100) | faults, **server(sync={'bsp': {'timeout': '4 ms'}}))
