@@ -424,7 +424,8 @@ def test_latency_that_all_workers_pay_is_not_blamed_with_an_early_crash(simulate
 def test_a_slow_worker_that_meets_both_deadlines_is_not_blamed(simulate, devices):
     study = simulate(
         cluster=slow_worker(10) | {'faults': [{'crash': {'devices': devices, 'at': '0 s'}}]},
-        variants={time: server(sync={'bsp': {'timeout': time}}) for time in ('20 ms', '30 ms')},
+        variants={time: server(sync={'bsp': {'timeout': time}}) for time in ('20 ms', '100 ms')},
+        stop={'rounds': 12},
     )
     assert 'slow' not in sentence(study)
     if len(devices) == 1:
