@@ -71,8 +71,8 @@ def _overdue_models(run: Run) -> NDArray[np.float64]:
 
 def _times_at(times: pd.DataFrame, *keys: pd.Series) -> NDArray[np.float64]:
     """Look up the only column of *times*. An event that never happened is infinitely late."""
-    found = times.reindex(pd.MultiIndex.from_arrays(keys))
-    return np.asarray(found.fillna(np.inf), float).ravel()
+    selected = times.reindex(pd.MultiIndex.from_arrays(keys))
+    return np.asarray(selected.fillna(np.inf), float).ravel()
 
 
 def _arrivals_of_round(run: Run, server: int, begin: int, end: int) -> dict[int, int]:
