@@ -19,6 +19,7 @@ from simulator.compression.compressor import (
 )
 from simulator.compression.factors import Factors, Shapes
 from simulator.compression.floats import identity
+from simulator.diagnostics.notices import warn
 from simulator.registry import CompressorProperties
 from simulator.registry.communication import ExchangeKind
 from simulator.signatures import Choice
@@ -98,7 +99,15 @@ def default_exchange(choices: Sequence[Choice[CompressorProperties]]) -> Exchang
 
 
 def _declared_exchange(stage: Choice[CompressorProperties], *, has_feedback: bool) -> ExchangeKind:
-    if stage.options.get(stage.properties.merge_option):
+    option = stage.properties.merge_option
+    # Not an error, because a plug-in may copy the properties of a compressor with more options.
+    if option and option not in stage.options:
+        warn(
+            f'{stage.name} has no option `{option}`, so its `merge_option` has no effect. Name one '
+            'of its options, or remove `merge_option`.',
+            kind='no_effect',
+        )
+    if stage.options.get(option):
         return 'merge'
     if has_feedback and stage.properties.exchange_with_feedback:
         return stage.properties.exchange_with_feedback

@@ -9,10 +9,12 @@ import pytest
 from click.testing import CliRunner
 
 import bosphorus
-from bosphorus.plugin import algorithm
+from bosphorus.plugin import CompressorProperties, algorithm
 from simulator.cli import main
 from simulator.compression.feedback import error_feedback
-from simulator.registry import KINDS
+from simulator.registry import COMPRESSORS, KINDS
+from simulator.registry.interactive import Component
+from simulator.registry.plugins import use_plugins
 
 
 def scenario(training, *, workers=16, servers=0, rounds=5, **learning):
@@ -57,6 +59,19 @@ def run(tmp_path):
 )
 def test_the_resolved_scenario_names_the_exchange(options, exchange):
     assert KINDS.read({'diloco': options}).plain()['diloco']['exchange'] == exchange
+
+
+@pytest.mark.parametrize('declared', ['common', 'comon'])
+def test_a_merge_option_acts_or_warns(run, declared):
+    @CompressorProperties(stage='selection', merge_option=declared)
+    def mine(*, common: bool = True):
+        return COMPRESSORS['random_k'](k=100, shared=common)
+
+    with use_plugins([], [Component('compressors', 'mine', mine)]), catch_warnings(action='ignore'):
+        summary, _ = run(scenario({'all_reduce': {'compression': ['mine']}}, workers=4, rounds=1))
+    warns = any('`merge_option`' in text for text in summary.get('warnings', []))
+    packets = 2 * 3 if declared == 'common' else 4 * 3  # of a ring's sum, or of an all-gather
+    assert (warns, summary['bytes']) == (declared != 'common', packets * 100 * 4)
 
 
 def test_check_shows_the_exchange(tmp_path):
