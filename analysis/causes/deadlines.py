@@ -9,14 +9,14 @@ import pandas as pd
 import pyarrow.compute as pc
 from numpy.typing import NDArray
 
-from analysis.metrics.activity import hosts
+from analysis.metrics.activity import hosts_with_role
 from analysis.metrics.cache import once
 from analysis.reading.load import Run
 
 
 def awaits_live_worker(run: Run, device: int, time: int, down: AbstractSet[int]) -> bool:
     """Return whether *device* still lacks, at *time*, the update of a worker that is not *down*."""
-    servers = _devices(run, 'server')
+    servers = set(hosts_with_role(run, 'server'))
     if device in down or servers & down:  # without their server, all workers are late
         return False
     is_federated = 'clients' in run.summary
@@ -89,7 +89,7 @@ def _workers_of(run: Run, server: int) -> set[int]:
     pairs = _communicating_pairs(run)
     direct = {source for source, target in pairs if target == server}
     indirect = {source for source, _ in pairs} - direct
-    return _devices(run, 'worker') - indirect
+    return set(hosts_with_role(run, 'worker')) - indirect
 
 
 @once
@@ -99,8 +99,3 @@ def _communicating_pairs(run: Run) -> set[tuple[int, int]]:
         for batch in run.batches('messages', ['source', 'target'])
         for pair in batch.drop_duplicates().itertuples(index=False, name=None)
     }
-
-
-def _devices(run: Run, role: str) -> set[int]:
-    roles = hosts(run)['role']
-    return set(roles.index[roles == role].tolist())
