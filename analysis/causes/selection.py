@@ -63,7 +63,7 @@ def main_causes(slower: Split, faster: Split | None = None) -> tuple[str, ...]:
         is_specific = all(excess(part) <= excess(cause) for part in CAUSES[cause].includes)
         if is_specific and closed((cause,)) >= threshold:
             return (narrowest(cause),)
-    # The caution about outages in `closed` is no evidence for a second cause.
+    # `closed` underestimates outages on purpose, so a pair could pass with a harmless second cause.
     if faster and visible == ['outage'] and _outages_may_suffice(slower, faster):
         return ()
     pairs = (pair for pair in combinations([*visible, *hidden], 2) if pair[0] in visible)
