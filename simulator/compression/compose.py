@@ -19,6 +19,7 @@ from simulator.compression.compressor import (
 )
 from simulator.compression.factors import Factors, Shapes
 from simulator.compression.floats import identity
+from simulator.diagnostics.messages import USER_CODE, no_effect
 from simulator.diagnostics.notices import warn
 from simulator.registry import CompressorProperties
 from simulator.registry.communication import ExchangeKind
@@ -102,11 +103,11 @@ def _declared_exchange(stage: Choice[CompressorProperties], *, has_feedback: boo
     option = stage.properties.merge_option
     # Not an error, because a plug-in may copy the properties of a compressor with more options.
     if option and option not in stage.options:
-        warn(
+        message = (
             f'{stage.name} has no option `{option}`, so its `merge_option` has no effect. Name one '
-            'of its options, or remove `merge_option`.',
-            kind='no_effect',
+            'of its options, or remove `merge_option`.'
         )
+        warn(no_effect(message, USER_CODE))
     if stage.options.get(option):
         return 'merge'
     if has_feedback and stage.properties.exchange_with_feedback:
