@@ -22,6 +22,7 @@ from typing import Any, NamedTuple, Protocol
 import numpy as np
 
 from simulator.cluster.networking.transport import Envelope
+from simulator.results.traces import PROBE, PROBE_ANSWER
 from simulator.training.diagnosis.counters import Counters
 from simulator.training.experiment import Experiment
 from simulator.training.runtime.execution.state import NodeState
@@ -211,9 +212,9 @@ class FailureDetector:
                 status = _status_of(inbox, node.id, kind, round_)
                 size = NUMBER_BYTES * (3 + len(status.blockers))
                 on_arrival = partial(on_answer, status)
-                envelopes.append(self._send(peer, node, 'status', size, round_, on_arrival))
+                envelopes.append(self._send(peer, node, PROBE_ANSWER, size, round_, on_arrival))
 
-        envelopes.append(self._send(node, peer, 'probe', NUMBER_BYTES, round_, answer))
+        envelopes.append(self._send(node, peer, PROBE, NUMBER_BYTES, round_, answer))
         return lambda: any(map(self._transport.is_in_transit, envelopes))
 
     def _send(
