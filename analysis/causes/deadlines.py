@@ -12,6 +12,7 @@ from numpy.typing import NDArray
 from analysis.metrics.activity import hosts_with_role
 from analysis.metrics.cache import once
 from analysis.reading.load import Run
+from simulator.results.traces import PROBE, PROBE_ANSWER
 
 
 def awaits_live_worker(run: Run, device: int, time: int, down: AbstractSet[int]) -> bool:
@@ -23,10 +24,7 @@ def awaits_live_worker(run: Run, device: int, time: int, down: AbstractSet[int])
     if is_federated and len(servers) == 1:  # an idle client waits for its server
         [device] = servers
     if device not in servers:
-        # A late model delays the whole graph, because each peer waits for its neighbors.
-        sender, receiver, start, end = _overdue_models(run)
-        is_late = (start < time) & (time <= end)
-        return any(map(down.isdisjoint, zip(sender[is_late], receiver[is_late], strict=True)))
+        return _awaits_live_peer(run, time, down)
     # The steps of a collective are not rounds.
     where = (pc.field('source') == device) & (pc.field('collective') < 0)
     requests = run.arrays('messages', ['target', 'step', 'sent_ns'], where)
@@ -45,28 +43,39 @@ def awaits_live_worker(run: Run, device: int, time: int, down: AbstractSet[int])
     return bool(is_sent.all())
 
 
+def _awaits_live_peer(run: Run, time: int, down: AbstractSet[int]) -> bool:
+    """Return whether any peer lacks a live neighbor's model, which delays the whole graph."""
+    sender, receiver, probed, begun, end = _overdue_models(run)
+    is_overdue = (probed <= time) & (time <= end)
+    is_live = ~np.isin([sender[is_overdue], receiver[is_overdue]], list(down)).any(axis=0)
+    if not is_live.all():
+        # A sender that has not begun the round may itself be waiting for the absent peer.
+        is_live &= begun[is_overdue] < time
+    return bool(is_live.any())
+
+
 @once
 def _overdue_models(run: Run) -> NDArray[np.float64]:
-    """Return the senders, receivers, starts and ends of the periods in which models were overdue.
+    """Return a column for each model that was overdue, so that its receiver probed the sender.
 
-    A peer probes the neighbors whose models are overdue. One that has not reached that round does
-    not count, because it may itself be waiting for the absent peer.
+    The rows are the sender, the receiver, the time of the first probe, the time at which the sender
+    began that round, and the end of the wait.
     """
     kind, keys = pc.field('kind'), ['source', 'target', 'step']
-    probes = run.table('messages', [*keys, 'sent_ns'], kind == 'probe')
+    probes = run.table('messages', [*keys, 'sent_ns'], kind == PROBE)
     if probes.empty:
-        return np.zeros((4, 0))
+        return np.zeros((5, 0))
     probes = probes.groupby(keys, as_index=False).min()
     receiver, sender, step = (probes[key] for key in keys)
-    is_model = (kind != 'probe') & (kind != 'status') & (pc.field('delivered_ns') >= 0)
+    is_model = (kind != PROBE) & (kind != PROBE_ANSWER) & (pc.field('delivered_ns') >= 0)
     arrivals = run.table('messages', [*keys, 'delivered_ns'], is_model).groupby(keys).min()
     spans = run.table('spans', ['device', 'step', 'start_ns'], pc.field('activity') == 'compute')
     rounds = spans.groupby(['device', 'step']).min()
     next_rounds = rounds.groupby('device').shift(-1)
-    start = np.maximum(probes['sent_ns'], _times_at(rounds, sender, step))
+    begun = _times_at(rounds, sender, step)
     arrival = _times_at(arrivals, sender, receiver, step)
     end = np.minimum(arrival, _times_at(next_rounds, receiver, step))
-    return np.array([sender, receiver, start, end])
+    return np.array([sender, receiver, probes['sent_ns'], begun, end])
 
 
 def _times_at(times: pd.DataFrame, *keys: pd.Series) -> NDArray[np.float64]:

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterator, Sequence
+from collections.abc import Hashable, Iterator, Sequence
 
 import numpy as np
 import pandas as pd
@@ -42,6 +42,31 @@ def lost_first_attempts(run: Run) -> pd.Series[int]:
     lost = (pc.field('attempt') == 0) & (pc.field('delivered_ns') < 0)
     attempts = run.table('messages', ['message', 'sent_ns'], where=lost)
     return attempts.groupby('message')['sent_ns'].min()
+
+
+@once
+def random_loss_fractions(run: Run) -> dict[Hashable, float]:
+    """Return the part of each resent message's delay that followed random losses, not outages.
+
+    The key is the source, the target, and the times of the first and the last attempt. The result
+    is empty before format 6, whose traces do not tell the two apart.
+    """
+    if 'carried_bytes' not in run.columns('messages'):
+        return {}
+    keys = ['source', 'target', 'first_sent_ns', 'sent_ns']
+    where = (pc.field('attempt') > 0) | (pc.field('delivered_ns') < 0)
+    attempts = run.table('messages', ['message', *keys, 'bytes', 'carried_bytes'], where)
+    attempts = attempts.sort_values('sent_ns')
+    messages = attempts.groupby('message')
+    # A random loss wastes a complete copy. After an outage, the next attempt continues the copy.
+    copies = messages['carried_bytes'].cumsum() / attempts['bytes']
+    is_complete = np.isclose(copies, copies.round(), rtol=1e-9, atol=0)
+    is_random = is_complete & (attempts['carried_bytes'] > 0)
+    delays = messages['sent_ns'].shift(-1) - attempts['sent_ns']
+    last = messages[keys].last()
+    lost = (delays * is_random).groupby(attempts['message']).sum()
+    fractions = lost / (last['sent_ns'] - last['first_sent_ns'])
+    return last.assign(fraction=fractions)[lost > 0].set_index(keys)['fraction'].to_dict()
 
 
 @once

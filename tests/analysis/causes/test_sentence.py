@@ -488,6 +488,35 @@ def test_a_gossip_timeout_is_an_outage_only_if_the_crash_costs_time(simulate, sl
     assert causes == ['wait' if slow_links else 'outage']
 
 
+@pytest.mark.parametrize('protocol', ['dpsgd', 'push_sum'])
+def test_a_late_neighbor_on_lossy_links_is_not_called_an_outage(simulate, protocol):
+    slow = {'slow_link': {'links': '0-9', 'factor': 200_000, 'at': '0 s'}}
+    lossy = {'loss': {'links': '0..7-9', 'probability': 0.3, 'at': '0 s'}}
+    crash = {'crash': {'devices': 3, 'at': '0 s'}}
+    faults = {'healthy': [slow, lossy], 'crashed': [slow, lossy, crash]}
+    healthy, crashed = simulate(
+        training={'gossip': {'overlay': 'ring', 'protocol': protocol, 'timeout': '8 ms'}},
+        variants={name: {'cluster': {'faults': faults[name]}} for name in faults},
+    ).groups
+    assert split_rounds(crashed).seconds == pytest.approx(split_rounds(healthy).seconds, rel=0.01)
+    assert seconds(crashed, 'outage') == 0
+
+
+@pytest.mark.parametrize(
+    ('kind', 'place'), [('link_down', {'links': '0-9'}), ('device_down', {'devices': 0})]
+)
+def test_retries_are_divided_between_random_losses_and_outages(simulate, kind, place):
+    """Worker 0 is cut off for two retransmission timeouts, and then loses messages for three."""
+    faults = [
+        {kind: {**place, 'at': '0 s', 'until': '15 ms'}},
+        {'loss': {'links': '0-9', 'probability': 0.999999, 'at': '15 ms', 'until': '45 ms'}},
+    ]
+    cluster = {'faults': faults, 'retransmit': {'timeout': '10 ms', 'max_timeout': '10 ms'}}
+    [group] = simulate(cluster=cluster, stop={'rounds': 1}).groups
+    assert seconds(group, 'outage') == pytest.approx(0.02, rel=0.01)
+    assert seconds(group, 'loss') == pytest.approx(0.03, rel=0.01)
+
+
 @pytest.mark.parametrize('late', LATE_WORKERS)
 def test_outages_that_stall_a_quorum_are_not_blamed_for_its_lead(simulate, late):
     """Without the outages, the quorum would skip the late worker and lead by as much."""
