@@ -49,8 +49,8 @@ def _awaits_live_peer(run: Run, time: int, down: AbstractSet[int]) -> bool:
     is_overdue = (probed <= time) & (time <= end)
     is_live = ~np.isin([sender[is_overdue], receiver[is_overdue]], list(down)).any(axis=0)
     if not is_live.all():
-        # A sender that has not begun the round may itself be waiting for the absent peer.
-        is_live &= begun[is_overdue] < time
+        # A sender that began the round after the probe may itself have waited for the absent peer.
+        is_live &= begun[is_overdue] < probed[is_overdue]
     return bool(is_live.any())
 
 

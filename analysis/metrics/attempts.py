@@ -45,28 +45,36 @@ def lost_first_attempts(run: Run) -> pd.Series[int]:
 
 
 @once
-def random_loss_fractions(run: Run) -> dict[Hashable, float]:
-    """Return the part of each resent message's delay that followed random losses, not outages.
+def random_loss_fractions(run: Run) -> dict[Hashable, tuple[float, float]]:
+    """Return the fractions of each resent message's delay that did or may follow random losses.
 
-    The key is the source, the target, and the times of the first and the last attempt. The result
-    is empty before format 6, whose traces do not tell the two apart.
+    Outages caused the rest. The key is the source, the target, and the times of the first and the
+    last attempt. The result is empty before format 6, whose traces do not tell the two apart.
     """
     if 'carried_bytes' not in run.columns('messages'):
         return {}
     keys = ['source', 'target', 'first_sent_ns', 'sent_ns']
+    columns = ['message', *keys, 'bytes', 'carried_bytes', 'departed_ns']
     where = (pc.field('attempt') > 0) | (pc.field('delivered_ns') < 0)
-    attempts = run.table('messages', ['message', *keys, 'bytes', 'carried_bytes'], where)
-    attempts = attempts.sort_values('sent_ns')
+    attempts = run.table('messages', columns, where).sort_values('sent_ns')
     messages = attempts.groupby('message')
     # A random loss wastes a complete copy. After an outage, the next attempt continues the copy.
     copies = messages['carried_bytes'].cumsum() / attempts['bytes']
     is_complete = np.isclose(copies, copies.round(), rtol=1e-9, atol=0)
-    is_random = is_complete & (attempts['carried_bytes'] > 0)
+    has_carried = attempts['carried_bytes'] > 0
+    # An `eager` or `rendezvous` copy is complete before it arrives, so an outage can waste it too.
+    has_departed = attempts['departed_ns'] >= 0
+    is_random = has_carried & is_complete & ~has_departed
+    # Of a collective's traffic, `bytes_up` omits only the copies that were lost at random.
+    is_lossy = run.summary['bytes'] != run.summary.get('bytes_up')
+    is_unknown = has_carried & has_departed & is_lossy
     delays = messages['sent_ns'].shift(-1) - attempts['sent_ns']
+    parts = pd.DataFrame({'random': delays * is_random, 'unknown': delays * is_unknown})
+    parts = parts.groupby(attempts['message']).sum()
     last = messages[keys].last()
-    lost = (delays * is_random).groupby(attempts['message']).sum()
-    fractions = lost / (last['sent_ns'] - last['first_sent_ns'])
-    return last.assign(fraction=fractions)[lost > 0].set_index(keys)['fraction'].to_dict()
+    fractions = parts.div(last['sent_ns'] - last['first_sent_ns'], axis=0).fillna(0.0)
+    rows = zip(fractions['random'], fractions['unknown'], strict=True)
+    return dict(zip(last.itertuples(index=False, name=None), rows, strict=True))
 
 
 @once

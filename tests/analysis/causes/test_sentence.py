@@ -517,6 +517,56 @@ def test_retries_are_divided_between_random_losses_and_outages(simulate, kind, p
     assert seconds(group, 'loss') == pytest.approx(0.03, rel=0.01)
 
 
+def all_reduce_under(simulate, messaging, **faults):
+    """Compare all-reduces whose chunks spend most of their time in flight, by their faults."""
+    return simulate(
+        '100 Mb/s',
+        '1 ms',
+        {'messaging': messaging},
+        training='all_reduce',
+        stop={'rounds': 2},
+        variants={name: {'cluster': {'faults': faults[name]}} for name in faults},
+    )
+
+
+@pytest.mark.parametrize('messaging', ['lockstep', 'eager', 'rendezvous'])
+def test_an_outage_that_stops_a_chunk_in_flight_is_not_called_a_loss(simulate, messaging):
+    outage = {'link_down': {'links': '0-9', 'at': '4.5 ms', 'until': '50 ms'}}
+    study = all_reduce_under(simulate, messaging, healthy=[], outage=[outage])
+    assert seconds(study.groups[1], 'outage') == pytest.approx(0.2 / 2, rel=0.05)  # one timeout
+    assert sentence(study).endswith('largely because of outages.')
+
+
+@pytest.mark.parametrize('messaging', ['lockstep', 'eager', 'rendezvous'])
+@pytest.mark.parametrize('harmful', ['loss', 'outage'])
+def test_an_all_reduce_does_not_blame_the_harmless_one_of_two_faults(simulate, messaging, harmful):
+    """The harmless outage hits the unused server, and the harmless loss costs one timeout."""
+    if harmful == 'loss':
+        faults = [{'loss': {'links': '0..7-9', 'probability': 0.2, 'at': '0 s'}}]
+        faults += [{'link_down': {'links': '8-9', 'at': '0 s'}}]
+    else:
+        faults = [{'loss': {'links': '0>9', 'probability': 0.999, 'at': '0 s', 'until': '8 ms'}}]
+        faults += [{'link_down': {'links': '0..7-9', 'up': '5 ms', 'down': '0.1 ms'}}]
+    study = all_reduce_under(simulate, messaging, healthy=[], faulty=faults)
+    group = study.groups[1]
+    assert split_rounds(group).seconds > 1
+    assert seconds(group, 'outage' if harmful == 'loss' else 'loss') <= 0.2 / 2
+    assert ('outages' if harmful == 'loss' else 'lost messages') not in sentence(study)
+
+
+def test_a_peer_that_a_crash_delayed_is_not_a_late_neighbor(simulate):
+    crash = {'crash': {'devices': 3, 'at': '0 s'}}
+    healthy, crashed = simulate(
+        '1 Gb/s',
+        '50 us',
+        training={'gossip': {'protocol': 'epidemic', 'timeout': '30 ms'}},
+        stop={'rounds': 12},
+        variants={'healthy': {}, 'crashed': {'cluster': {'faults': [crash]}}},
+    ).groups
+    cost = split_rounds(crashed).seconds - split_rounds(healthy).seconds
+    assert seconds(crashed, 'outage') == pytest.approx(cost, rel=0.05)
+
+
 @pytest.mark.parametrize('late', LATE_WORKERS)
 def test_outages_that_stall_a_quorum_are_not_blamed_for_its_lead(simulate, late):
     """Without the outages, the quorum would skip the late worker and lead by as much."""
