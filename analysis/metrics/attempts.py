@@ -65,9 +65,7 @@ def random_loss_fractions(run: Run) -> dict[Hashable, tuple[float, float]]:
     # An `eager` or `rendezvous` copy is complete before it arrives, so an outage can waste it too.
     has_departed = attempts['departed_ns'] >= 0
     is_random = has_carried & is_complete & ~has_departed
-    # Of a collective's traffic, `bytes_up` omits only the copies that were lost at random.
-    is_lossy = run.summary['bytes'] != run.summary.get('bytes_up')
-    is_unknown = has_carried & has_departed & is_lossy
+    is_unknown = has_carried & has_departed
     delays = messages['sent_ns'].shift(-1) - attempts['sent_ns']
     parts = pd.DataFrame({'random': delays * is_random, 'unknown': delays * is_unknown})
     parts = parts.groupby(attempts['message']).sum()

@@ -517,29 +517,48 @@ def test_retries_are_divided_between_random_losses_and_outages(simulate, kind, p
     assert seconds(group, 'loss') == pytest.approx(0.03, rel=0.01)
 
 
-def all_reduce_under(simulate, messaging, **faults):
+ALL_REDUCES = {
+    'training': {
+        'training': 'all_reduce',
+        'learning': LEARNING,
+        'stop': {'rounds': 1},
+        'compare': {'by': 'time_per_round'},
+    },
+    'collective': {'training': {'collective': {'algorithm': 'ring', 'bytes': '2600 B'}}},
+}
+
+
+def all_reduce_under(folder, messaging, workload, **faults):
     """Compare all-reduces whose chunks spend most of their time in flight, by their faults."""
-    return simulate(
-        '100 Mb/s',
-        '1 ms',
-        {'messaging': messaging},
-        training='all_reduce',
-        stop={'rounds': 2},
-        variants={name: {'cluster': {'faults': faults[name]}} for name in faults},
-    )
+    scenario = {
+        'cluster': {
+            'topology': {'star': {'workers': 8, 'servers': 1}},
+            'link': {'bandwidth': '100 Mb/s', 'latency': '1 ms'},
+            'messaging': messaging,
+            'retransmit': {'timeout': '200 ms', 'max_timeout': '200 ms'},
+        },
+        'variants': {name: {'cluster': {'faults': faults[name]}} for name in faults},
+        **ALL_REDUCES[workload],
+    }
+    return Study.of(load(list(bosphorus.run(scenario, out=folder, progress=False).folders)))
 
 
 @pytest.mark.parametrize('messaging', ['lockstep', 'eager', 'rendezvous'])
-def test_an_outage_that_stops_a_chunk_in_flight_is_not_called_a_loss(simulate, messaging):
+@pytest.mark.parametrize('workload', ALL_REDUCES)
+def test_an_outage_of_a_chunk_in_flight_is_not_called_a_loss(tmp_path, messaging, workload):
     outage = {'link_down': {'links': '0-9', 'at': '4.5 ms', 'until': '50 ms'}}
-    study = all_reduce_under(simulate, messaging, healthy=[], outage=[outage])
-    assert seconds(study.groups[1], 'outage') == pytest.approx(0.2 / 2, rel=0.05)  # one timeout
+    study = all_reduce_under(tmp_path, messaging, workload, healthy=[], outage=[outage])
+    healthy, faulty = map(split_rounds, study.groups)
+    cost = faulty.seconds - healthy.seconds
+    assert seconds(study.groups[1], 'outage') == pytest.approx(cost, rel=0.05)
     assert sentence(study).endswith('largely because of outages.')
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize('messaging', ['lockstep', 'eager', 'rendezvous'])
 @pytest.mark.parametrize('harmful', ['loss', 'outage'])
-def test_an_all_reduce_does_not_blame_the_harmless_one_of_two_faults(simulate, messaging, harmful):
+@pytest.mark.parametrize('workload', ALL_REDUCES)
+def test_the_harmless_one_of_two_faults_is_not_blamed(tmp_path, messaging, harmful, workload):
     """The harmless outage hits the unused server, and the harmless loss costs one timeout."""
     if harmful == 'loss':
         faults = [{'loss': {'links': '0..7-9', 'probability': 0.2, 'at': '0 s'}}]
@@ -547,11 +566,27 @@ def test_an_all_reduce_does_not_blame_the_harmless_one_of_two_faults(simulate, m
     else:
         faults = [{'loss': {'links': '0>9', 'probability': 0.999, 'at': '0 s', 'until': '8 ms'}}]
         faults += [{'link_down': {'links': '0..7-9', 'up': '5 ms', 'down': '0.1 ms'}}]
-    study = all_reduce_under(simulate, messaging, healthy=[], faulty=faults)
+    study = all_reduce_under(tmp_path, messaging, workload, healthy=[], faulty=faults)
     group = study.groups[1]
     assert split_rounds(group).seconds > 1
-    assert seconds(group, 'outage' if harmful == 'loss' else 'loss') <= 0.2 / 2
+    assert seconds(group, 'outage' if harmful == 'loss' else 'loss') <= 0.2
     assert ('outages' if harmful == 'loss' else 'lost messages') not in sentence(study)
+
+
+@pytest.mark.parametrize(
+    'lossy',
+    [
+        {'link': {'bandwidth': '100 Mb/s', 'latency': '1 ms', 'message_loss': 0.2}},
+        {'overrides': {'links': {'0..7-9': {'message_loss': 0.2}}}},
+    ],
+    ids=['link', 'override'],
+)
+def test_lossy_links_under_eager_messaging_are_not_called_an_outage(simulate, lossy):
+    unused = {'link_down': {'links': '8-9', 'at': '0 s'}}
+    cluster = {'messaging': 'eager', 'faults': [unused], **lossy}
+    [group] = simulate(cluster=cluster, training='all_reduce', stop={'rounds': 2}).groups
+    assert split_rounds(group).seconds > 1
+    assert seconds(group, 'outage') == pytest.approx(0, abs=1e-6)
 
 
 def test_a_peer_that_a_crash_delayed_is_not_a_late_neighbor(simulate):
