@@ -70,7 +70,7 @@ def serve(node: Node, policy: ClockRule, collector: Collector) -> Steps:
         if gradients := collector.take_gradients():
             aggregate = yield node.aggregate(gradients, 'gradient')
             factor = policy.factor(collector.staleness)
-            # With `blended`, a staleness factor also scales the batch-norm statistics.
+            # With `blended`, a staleness factor also scales the step of batch-norm statistics.
             node.apply(aggregate if factor == 1 else aggregate.blended(), factor=factor)
             if policy.synchronous:
                 node.finish()  # each update is a round
