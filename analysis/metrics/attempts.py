@@ -46,10 +46,10 @@ def lost_first_attempts(run: Run) -> pd.Series[int]:
 
 @once
 def random_loss_fractions(run: Run) -> dict[Hashable, tuple[float, float]]:
-    """Return the fractions of each resent message's delay that did or may follow random losses.
+    """Return two fractions of each resent message's delay: random losses, and unknown causes.
 
     Outages caused the rest. The key is the source, the target, and the times of the first and the
-    last attempt. The result is empty before format 6, whose traces do not tell the two apart.
+    last attempt. The result is empty before format 6, whose traces do not tell the causes apart.
     """
     if 'carried_bytes' not in run.columns('messages'):
         return {}
