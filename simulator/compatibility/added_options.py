@@ -15,6 +15,7 @@ from simulator.compatibility import (
     format6_options,
     format7_options,
     format8_options,
+    format9_options,
 )
 from simulator.compatibility.format1_scenarios import standard_owner
 from simulator.compatibility.stored_layout import LATER_CHOICES, Rewriter, expand_alternatives
@@ -29,6 +30,7 @@ TABLES: dict[int, dict[str, Any]] = {
     6: format6_options.OLD_BEHAVIOR,
     7: format7_options.OLD_BEHAVIOR,
     8: format8_options.OLD_BEHAVIOR,
+    9: format9_options.OLD_BEHAVIOR,
 }
 """By run format, the old behavior of the options that the next format added or changed."""
 
