@@ -2,12 +2,14 @@
 
 The scoreboard counts a round's work when the round ends, but the learning rates are needed before.
 A round therefore starts at the count so far, and is expected to hold as much work as earlier ones.
-An error in that expectation does not accumulate.
+An error in that expectation does not accumulate. An attacker that trains for its own number of
+epochs counts with the work of an honest worker.
 """
 
 from __future__ import annotations
 
 from collections import Counter, defaultdict
+from collections.abc import Sequence
 from math import ceil
 from typing import TYPE_CHECKING, NamedTuple
 
@@ -22,6 +24,7 @@ from simulator.training.progress.monitors import Monitor
 
 if TYPE_CHECKING:
     from simulator.training.progress.scoreboard import Scoreboard
+    from simulator.training.runtime.lazy.vectors import Contribution
 
 Counts = NDArray[np.float64]
 """Steps per worker and epochs, of shape (2,)."""
@@ -31,6 +34,7 @@ Position = dict[str, float]
 
 _TOLERANCE = 1e-10  # relative; a sum of fractions must not fall short of a schedule's milestone
 _MAX_CALLS = 2.5  # per worker and round; a second may train a personal model
+_MAX_LAG = 0.05  # of the run; the last round often exceeds a limit in epochs by as much
 _REPEATED_CALLS = (
     '`learning.lr_schedule` can be off by a round, because the program takes its local steps in '
     'several calls. Pass `round_steps` to `node.train`, or pass `progress` to `node.optimize` and '
@@ -84,6 +88,16 @@ class ScheduleClock(Monitor):
         self._counted: Counts = np.zeros(2)
         self._work_per_step: Counts | None = None
         self._warmup_end: float | None = None
+        # The attackers' extra work so far, by the number of rounds, which a rollback reduces.
+        self._extra: dict[int, Counts] = {}
+
+    def exclude_extra_work(self, contributions: Sequence[Contribution]) -> None:
+        """Leave out the attackers' extra epochs in the round that the scoreboard counts next."""
+        steps = sum(contribution.extra_work[0] for contribution in contributions)
+        samples = sum(contribution.extra_work[1] for contribution in contributions)
+        learning, rounds = self._learning, self._board.rounds
+        extra = np.array([steps / len(learning.shards), samples / learning.samples_per_epoch])
+        self._extra[rounds + 1] = extra + self._extra.get(rounds, 0)
 
     def round_counted(self) -> None:
         """Measure the work of a local step, if all workers took equally many in this round."""
@@ -99,19 +113,39 @@ class ScheduleClock(Monitor):
         self._counted = counts
         self._counted_rounds = rounds
 
-    def factors(self, starts: list[float], steps: int, parts: int, plan: RoundPlan) -> list[float]:
+    def warn_of_early_stop(self) -> None:
+        """Warn if the attackers' extra epochs have ended the run ahead of its schedule."""
+        board = self._board
+        steps, epochs = self._counts()
+        for unit, limit, total, honest in [
+            ('steps', board.stop.steps, board.steps, steps),
+            ('epochs', board.stop.epochs, board.epochs, epochs),
+        ]:
+            if limit and total * (1 + _TOLERANCE) >= limit and honest < (1 - _MAX_LAG) * limit:
+                warn(
+                    f'The run ended after {honest:.4g} {unit} of `learning.lr_schedule`, because '
+                    f"the attackers' extra `local_epochs` count only toward `stop.{unit}`. Use "
+                    f'`stop: {{rounds: {round(board.rounds * limit / honest)}}}` instead.',
+                    kind='assumption_violated',
+                )
+
+    def factors(
+        self, starts: list[float], steps: int, parts: int, plan: RoundPlan, counted: int = 0
+    ) -> list[float]:
         """Return the factors of the steps that begin after *starts* (fractional) rounds.
 
-        They belong to one round, which has *parts* subrounds of *steps* local steps.
+        They belong to one round, which has *parts* subrounds of *steps* local steps. If
+        *counted* is given, the steps of a subround count as that many.
         """
         index = int(starts[0])
+        counted = (counted or steps) * parts
         steps *= parts
         if index >= self._board.rounds:
-            self._local_steps[index][steps] += 1
+            self._local_steps[index][counted] += 1
         if index not in self._rounds:
-            self._rounds[index] = self._expect_round(index, steps, parts, plan)
+            self._rounds[index] = self._expect_round(index, counted, parts, plan)
         start, work, is_per_step = self._rounds[index]
-        work = work * steps if is_per_step else work
+        work = work * counted if is_per_step else work
 
         def position(done: float) -> Position:
             return _as_position(done, start + (done - index) * work)
@@ -119,7 +153,9 @@ class ScheduleClock(Monitor):
         return [self._factor(position(done), position(done + 1 / steps)) for done in starts]
 
     def _counts(self) -> Counts:
-        return np.array([self._board.steps, self._board.samples / self._learning.samples_per_epoch])
+        board = self._board
+        counts = np.array([board.steps, board.samples / self._learning.samples_per_epoch])
+        return counts - self._extra.get(board.rounds, 0)
 
     def _expect_round(self, index: int, steps: int, parts: int, plan: RoundPlan) -> _Round:
         counts, rounds = self._counts(), self._board.rounds

@@ -22,7 +22,7 @@ IN_STEPS = {'cosine': {'warmup': '6 steps', 'rounds': '24 steps'}}
 def remaining(tmp_path):
     """Return the fraction of the initial error after a run. A step multiplies it by 1 - lr."""
 
-    def run(schedule, training, stop=None, cluster=(), **learning):
+    def run(schedule, training, stop=None, cluster=(), attackers=None, **learning):
         data = np.ones((32, 1), 'f4'), np.full(32, TARGET, 'f4')
         np.savez(tmp_path / 'zero.npz', parameters=np.zeros(1, 'f4'))
         scenario = {
@@ -39,6 +39,8 @@ def remaining(tmp_path):
             },
             'training': training,
         }
+        if attackers:
+            scenario['adversary'] = {'workers': attackers}
         [folder] = bosphorus.run(scenario, out=tmp_path / 'runs', progress=False).folders
         return 1 - np.load(folder / 'model.npz')['parameters'][0] / TARGET
 
@@ -92,6 +94,25 @@ def test_clients_that_are_not_sampled_count_as_in_stop(remaining, local):
     schedule = {'cosine': {'warmup': '3 steps', 'rounds': '3 epochs'}}
     training = {'fedavg': {'clients_per_round': 2, **local}}
     assert remaining(schedule, training, {'epochs': 3}) == after(COSINE)
+
+
+NOISE = {'count': 1, 'attack': {'gaussian': {'std': 100}}}  # the median of four ignores it
+
+
+@pytest.mark.parametrize('epochs', [0.5, 6])
+@pytest.mark.parametrize('name', ['steps', 'mixed'])
+@pytest.mark.parametrize('local', [{'local_steps': 4}, {'local_epochs': 1}], ids=str)
+def test_an_attackers_epochs_leave_the_honest_schedule_alone(remaining, local, name, epochs):
+    training = {'fedavg': {'aggregation': 'median', **local}}
+    attackers = {**NOISE, 'local_epochs': epochs}
+    schedule, factors = SCHEDULES[name]
+    assert remaining(schedule, training, {'rounds': 6}, attackers=attackers) == after(factors)
+
+
+def test_an_attackers_epochs_that_end_the_run_early_warn(remaining):
+    training = {'fedavg': {'aggregation': 'median', 'local_epochs': 1}}
+    with pytest.warns(bosphorus.BosphorusWarning, match='after 3 epochs.*stop: {rounds: 6}'):
+        remaining(IN_STEPS, training, {'epochs': 6}, attackers={**NOISE, 'local_epochs': 5})
 
 
 def test_accumulated_batches_count_toward_epochs(remaining):

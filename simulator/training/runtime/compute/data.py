@@ -101,6 +101,15 @@ class LocalData:
             self._epoch_workers[node.id] = node
         return max(1, ceil(round(epochs * self.steps_per_epoch(node), 9)))
 
+    def work_in(self, node: NodeState, steps: int, epochs: float | None) -> tuple[int, int]:
+        """Return the steps and samples of *epochs* passes, or else those of *steps* batches."""
+        size = self.batch_size(node)
+        if epochs is None:
+            return steps, steps * size
+        steps = self.steps_in(node, epochs)
+        passes, batches = divmod(steps, self.steps_per_epoch(node))
+        return steps, passes * len(self.shard(node)) + batches * size
+
     def next_batches(self, node: NodeState, steps: int, method: str) -> Segment:
         """Sample the node's next batches."""
         if node.host == 'worker':
