@@ -10,6 +10,7 @@ import numpy as np
 from simulator.learning.arrays import Floats
 from simulator.signatures import Choice
 from simulator.training.adversary import Attackers
+from simulator.training.journal.state import State
 from simulator.training.runtime.attacks.observed import Key, Observed, Slot, Vectors
 from simulator.training.runtime.attacks.planned import read_messages
 from simulator.training.runtime.attacks.references import (
@@ -43,6 +44,7 @@ class MixCall(NamedTuple):
     name: str
     own: Vector
     weights: tuple[float, ...]  # one per message
+    state: State | None = None  # that of the node's rule, if it takes a context
 
 
 class Scenes:

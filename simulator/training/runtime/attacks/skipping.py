@@ -51,7 +51,7 @@ class SearchMark(AttackMark):
     """The mark of attacks that try out the receiver's rule, on vectors that begin at *start*.
 
     *tried* returns the instance of that rule, or a gossip rule. It is known only at the call. The
-    trials also apply the stages of *compression*.
+    trials also apply the stages of *compression*. Those of a gossip rule read *peer_state*.
     """
 
     def __init__(
@@ -62,8 +62,11 @@ class SearchMark(AttackMark):
         tried: Callable[[], Rule | Choice],
         start: int,
         compression: Sequence[Choice],
+        peer_state: State | None = None,
     ):
         super().__init__(adversary, party, state)
+        if peer_state is not None:
+            self._states.append(peer_state)
         self._tried = tried
         self._start = start
         self._compression = compression
