@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Sequence
 from functools import cached_property
+from itertools import chain
 from typing import Any, Literal
 
 import numpy as np
@@ -12,7 +13,7 @@ from numpy.typing import NDArray
 from simulator.learning.arrays import Floats, Integers, freeze_array
 from simulator.training.federated.options import ClientOptions
 from simulator.training.runtime import Message, Node, Vector
-from simulator.training.runtime.lazy.vectors import Contribution
+from simulator.training.runtime.lazy.vectors import Contribution, pending_results
 from simulator.training.runtime.node import experiment_of
 
 Outcome = Literal['used', 'late', 'lost']
@@ -54,12 +55,7 @@ class ClientHistory:
     def losses(self) -> Floats:
         """Return the mean training loss per sample in each client's latest update."""
         self._node.model.graph.may_discard = False  # the attackers' losses are read too
-        pending = [
-            contribution.computed
-            for contributions in self._unread.values()
-            for contribution in contributions
-            if contribution.computed is not None
-        ]
+        pending = [*pending_results(chain(*self._unread.values()))]
         if pending:
             pending[0].graph.settle(pending)
         for number, contributions in self._unread.items():

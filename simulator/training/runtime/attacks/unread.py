@@ -18,7 +18,7 @@ from simulator.training.options import Settings
 from simulator.training.runtime.execution.state import Roster
 from simulator.training.runtime.lazy.graph import Graph
 from simulator.training.runtime.lazy.rules import mixing_components
-from simulator.training.runtime.lazy.vectors import Contribution, Vector
+from simulator.training.runtime.lazy.vectors import Contribution, Vector, pending_results
 from simulator.training.usage import Usage
 
 
@@ -61,7 +61,7 @@ class UnreadTraining:
 
     def discard(self, contributions: Sequence[Contribution]) -> None:
         """Discard the optional *contributions* that are still unread, and the ignored vectors."""
-        unread = [item.computed for item in contributions if item.computed is not None]
+        unread = [*pending_results(contributions)]
         if unread or self._ignored:
             self._graph.discard([*unread, *self._ignored], self.is_optional, self._restart)
             self._ignored = []
