@@ -97,6 +97,10 @@ class Scenes:
         source = Source(node.id, slot.round)
         return scene._replace(byzantine=_with_own(scene.byzantine, source, own))
 
+    def mixing_rule(self, peer: NodeState) -> Choice:
+        """Return the gossip rule that *peer* applies in its current round."""
+        return self._neighbors.mixing_rule(peer)
+
     def pair_weight(self, slot: Slot) -> float | None:
         """Return the weight of the slot's model at its receiver, if peers average in pairs."""
         return self._pair_weights.get(slot.key[0])

@@ -6,7 +6,9 @@ from collections import Counter
 from collections.abc import Iterator, Sequence
 
 from simulator.diagnostics.messages import Diagnostic
+from simulator.diagnostics.notices import plural
 from simulator.signatures import Choice
+from simulator.training.gossip.capping import highest_f
 from simulator.training.gossip.mixing import can_mix
 from simulator.training.runtime.execution.state import NodeState
 from simulator.training.runtime.messaging.messages import Message
@@ -27,14 +29,18 @@ class MixMonitor:
         self._skips = 0
         self._skips_in_a_row = Counter[int]()
         self._has_isolated_peer = False
+        self._lowest_f: dict[int, int] = {}  # by peer whose `f` was capped
 
-    def record(self, node: NodeState, messages: Sequence[Message]) -> None:
-        """Record that *node* mixes its own model with those in *messages*."""
+    def record(self, node: NodeState, messages: Sequence[Message], rule: Choice) -> None:
+        """Record that *node* mixes its own model with those in *messages*, by its *rule*."""
         if node.byzantine or self._is_linear:
             return
         self._calls += 1
         count = 1 + len(messages)
-        if can_mix(self._choice, count):
+        if can_mix(rule, count):
+            if rule != self._choice:
+                f = highest_f(rule)
+                self._lowest_f[node.id] = min(f, self._lowest_f.get(node.id, f))
             self._skips_in_a_row[node.id] = 0
             return
         self._skips += 1
@@ -43,8 +49,16 @@ class MixMonitor:
         self._has_isolated_peer |= self._skips_in_a_row[node.id] >= MAX_SKIPS_IN_A_ROW
 
     def warnings(self) -> Iterator[str]:
-        """Yield a warning if missing models stopped the mixing."""
+        """Yield warnings if too few models lowered `f` or stopped the mixing."""
         name = (self._rule or self._choice).name
+        if self._lowest_f:
+            yield Diagnostic(
+                f'{name} has `f: {highest_f(self._choice)}`, which was capped at '
+                f'{plural(len(self._lowest_f), "honest peer")} with too few neighbors. The lowest '
+                f'value was {min(self._lowest_f.values())}. For one `f` at all peers, use a denser '
+                '`overlay`.',
+                'limit_reached',
+            )
         if self._has_isolated_peer or 2 * self._skips > self._calls:
             yield Diagnostic(
                 f'Peers received too few models for {name} in {self._skips:,} of '

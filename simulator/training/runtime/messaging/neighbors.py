@@ -4,13 +4,14 @@ from __future__ import annotations
 
 from collections.abc import Mapping, Sequence
 from dataclasses import replace
-from functools import lru_cache
+from functools import cached_property, lru_cache
 
 import numpy as np
 
 from simulator.registry import OVERLAYS
 from simulator.signatures import Choice
 from simulator.training.experiment import Experiment
+from simulator.training.gossip.capping import cap_f, highest_f, honest_degrees, suits_any_peer
 from simulator.training.gossip.edge_weights import warn_of_edge_weights
 from simulator.training.gossip.mixing import uses_weights
 from simulator.training.gossip.neighbors import Neighborhood, first_round, neighborhood
@@ -39,6 +40,7 @@ class Neighbors:
         self._ids_are_indices = workers == tuple(range(len(workers)))  # as in most topologies
         self.period_check: PeriodCheck | None = None
         overlay, traits = settings.overlay, settings.traits
+        self._has_f = highest_f(traits.mixing) > 0
         if traits.protocol and overlay and overlay.is_custom and settings.redraw_every:
             self.period_check = PeriodCheck(
                 experiment.info, traits.protocol, traits.mixing, settings.redraw_every
@@ -88,6 +90,29 @@ class Neighbors:
         if node.host != 'worker' or not self._usage.has('neighbors'):
             return None
         return {*self.sources(node.number, node.round), node.id}
+
+    def mixing_rule(self, node: NodeState, received: int = 0) -> Choice:
+        """Return the gossip rule of *node*, with `f` capped at what its neighborhood allows.
+
+        A program may have *received* more models than the node has neighbors.
+        """
+        rule = self._settings.traits.mixing
+        if not self._has_f or node.host != 'worker':
+            return rule
+        has_graph = self._settings.traits.protocol or 'neighbors' in self._usage.features
+        if not has_graph or not suits_any_peer(rule, self._honest_sizes):
+            return rule
+        # Papers attach attackers as leaves to a graph that suits `f`, and those do not mix.
+        if node.byzantine and cap_f(rule, min(self._honest_sizes)) == rule:
+            return rule
+        degree = len(self.graph(node.round).sources(node.number))
+        return cap_f(rule, 1 + max(degree, received))
+
+    @cached_property
+    def _honest_sizes(self) -> set[int]:
+        """The numbers of models that honest peers can mix in the first round."""
+        degrees = honest_degrees(self._experiment.info, self.graph(1), self._settings.redraw_every)
+        return {1 + degree for degree in degrees}
 
     def precompute_routes(self) -> None:
         """Compute the routes between all neighbors in advance, which is faster than on demand."""

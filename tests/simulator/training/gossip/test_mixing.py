@@ -190,7 +190,7 @@ def test_too_few_neighbors_are_reported(tools, protocol, aggregation, words):
     ('overlay', 'words'),
     [
         (None, 'epidemic may deliver only 2 models to a peer. Reduce `f` or increase `receivers`'),
-        ('random_out', 'from only 1 neighbor. Reduce `f` or use a denser `overlay`'),
+        ('random_out', 'only 2 models to a peer. Reduce `f` or increase `receivers`'),
         ('directed_ring', 'from only 1 neighbor. Reduce `f` or use a denser `overlay`'),
     ],
 )

@@ -1,0 +1,78 @@
+"""Cap the `f` of a gossip rule at peers that have too few neighbors for it.
+
+The cap follows from the graph, and never from the models that arrive. Otherwise a lost message
+would lower `f` and let an attacker through.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Collection
+from dataclasses import replace
+from functools import cache
+
+from simulator.robust.aggregation.application import largest_f, unwrap_rules
+from simulator.signatures import Choice
+from simulator.training.gossip.mixing import can_mix
+from simulator.training.gossip.neighbors import Neighborhood
+from simulator.training.run_info import RunInfo
+
+
+def honest_degrees(info: RunInfo, near: Neighborhood, redraw_every: int | None) -> set[int]:
+    """Return the in-degrees of the honest peers, which can have any place in a redrawn graph."""
+    attackers = set() if redraw_every else {*info.byzantine_at, *info.adversary_at}
+    honest = {degree for peer, degree in enumerate(near.in_degrees) if peer not in attackers}
+    return honest or set(near.in_degrees)
+
+
+def highest_f(choice: Choice) -> int:
+    """Return the highest `f` of a gossip rule and the rules that it wraps, or 0."""
+    return max(map(_own_f, unwrap_rules(choice)))
+
+
+@cache
+def cap_f(choice: Choice, n: int) -> Choice:
+    """Return the gossip rule of a peer that mixes *n* models, including its own.
+
+    Examples
+    --------
+    >>> from simulator.registry import MIXES
+    >>> [highest_f(cap_f(MIXES.read({'krum': {'f': 2}}), n)) for n in (3, 5, 7, 9)]
+    [0, 1, 2, 2]
+    """
+    while (f := highest_f(choice)) and not _fits(choice, n):
+        choice = _with_limit(choice, min(f - 1, n))
+    return choice
+
+
+def suits_any_peer(choice: Choice, sizes: Collection[int]) -> bool:
+    """Return whether `f` needs no cap in a neighborhood of one of these *sizes*.
+
+    Otherwise it is not capped at all, because no peer would use the value that the scenario names.
+    """
+    return any(cap_f(choice, n) == choice for n in sizes)
+
+
+def _own_f(rule: Choice) -> int:
+    """Return a rule's `f`, unless it is a plug-in's option that can have another meaning."""
+    f = rule.options.get('f')
+    if rule.is_custom and 'f' not in rule.catalogue.inferred_options(rule.entry):
+        return 0
+    return f if isinstance(f, int) else 0
+
+
+def _fits(choice: Choice, n: int) -> bool:
+    if not can_mix(choice, n):
+        return False
+    rule = choice.properties.rule(**choice.options)
+    # A plug-in need not check its `f`, and would then trim all of its inputs.
+    plugins = [inner for inner in unwrap_rules(rule) if inner.is_custom] if rule else []
+    return all(_own_f(plugin) <= largest_f(plugin, n) for plugin in plugins)
+
+
+def _with_limit(rule: Choice, limit: int) -> Choice:
+    options = dict(rule.options)
+    if _own_f(rule) > limit:
+        options['f'] = limit
+    if isinstance(inner := options.get('rule'), Choice):
+        options['rule'] = _with_limit(inner, limit)
+    return replace(rule, name=rule.key, given=options)
