@@ -86,7 +86,7 @@ def test_an_attack_queries_the_rule_only_if_declared(label):
 def test_an_attack_is_documented_and_round_trips_through_a_scenario(name):
     entry, choice = ATTACKS.entry(name), ATTACKS.read(name)
     assert entry.doc.summary.endswith('.')
-    assert entry.doc.references
+    assert entry.doc.references or name == 'adaptive_search'  # it is not from a paper
     assert all(entry.doc.parameters.get(option) for option in entry.parameters)
     assert choice.properties.knows in ('own', 'all')
     assert ATTACKS.read(choice.plain()) == choice

@@ -30,6 +30,7 @@ def unchanged_alone(view):
 NEUTRAL = {  # the attack on updates, and what it must equal without any conversion
     'model_replacement': (REPLACEMENT, 'backdoor'),
     'sign_flip': ([{'sign_flip': {'factor': 2}}, {'sign_flip': {'factor': 0.5}}], HONEST),
+    'boost': ({'boost': {'factor': 1}}, HONEST),
     'plug-in that sees all': (unchanged, HONEST),
     'plug-in that sees its own': (unchanged_alone, HONEST),
     'label_flip': ({'label_flip': {'fraction': TINY}}, HONEST),
@@ -44,6 +45,7 @@ NEVER_NEUTRAL = {
     *('gaussian', 'random', 'constant', 'zero', 'infinite', 'nan', 'scaled', 'ipm', 'mpaf'),
     *('alie_optimized', 'ipm_optimized', 'agr_tailored', 'min_max', 'min_sum', 'fang', 'mimic'),
     *('dissensus', 'equivocate', 'neurotoxin', 'rush', 'delay', 'flood', 'withhold'),
+    'adaptive_search',
 }
 
 

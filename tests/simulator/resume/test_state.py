@@ -213,6 +213,7 @@ OTHER_CALLERS = {
     'trials of a plug-in': attacked('smooth', 'alie_optimized', 'fedavg', local_steps=2),
     'gossip plug-in': attacked('lagging', 'drift', 'gossip'),
     'gossip context': attacked('balance', 'ipm_optimized', 'gossip'),
+    'trials of a gossip plug-in': attacked('lagging', 'adaptive_search', 'gossip'),
     'gathered': attacked(CLIPPING, 'mimic', 'all_reduce'),
     'partial sums': attacked('mean', 'drift', 'all_reduce'),
 }
