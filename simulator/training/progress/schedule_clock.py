@@ -34,7 +34,6 @@ Position = dict[str, float]
 
 _TOLERANCE = 1e-10  # relative; a sum of fractions must not fall short of a schedule's milestone
 _MAX_CALLS = 2.5  # per worker and round; a second may train a personal model
-_MAX_LAG = 0.05  # of the run; the last round often exceeds a limit in epochs by as much
 _REPEATED_CALLS = (
     '`learning.lr_schedule` can be off by a round, because the program takes its local steps in '
     'several calls. Pass `round_steps` to `node.train`, or pass `progress` to `node.optimize` and '
@@ -113,21 +112,9 @@ class ScheduleClock(Monitor):
         self._counted = counts
         self._counted_rounds = rounds
 
-    def warn_of_early_stop(self) -> None:
-        """Warn if the attackers' extra epochs have ended the run ahead of its schedule."""
-        board = self._board
-        steps, epochs = self._counts()
-        for unit, limit, total, honest in [
-            ('steps', board.stop.steps, board.steps, steps),
-            ('epochs', board.stop.epochs, board.epochs, epochs),
-        ]:
-            if limit and total * (1 + _TOLERANCE) >= limit and honest < (1 - _MAX_LAG) * limit:
-                warn(
-                    f'The run ended after {honest:.4g} {unit} of `learning.lr_schedule`, because '
-                    f"the attackers' extra `local_epochs` count only toward `stop.{unit}`. Use "
-                    f'`stop: {{rounds: {round(board.rounds * limit / honest)}}}` instead.',
-                    kind='assumption_violated',
-                )
+    def position(self) -> Position:
+        """Return the schedule's position after the rounds that have ended."""
+        return _as_position(self._board.rounds, self._counts())
 
     def factors(
         self, starts: list[float], steps: int, parts: int, plan: RoundPlan, counted: int = 0

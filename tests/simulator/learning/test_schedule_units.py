@@ -77,6 +77,10 @@ SCHEDULES = {
         {'step': {'warmup': '1.5 epochs', 'every': '5 steps', 'factor': 0.5}},
         np.where(STEP < 6, RAMP, 0.5 ** ((STEP - 6) // 5)),
     ),
+    'milestones': (
+        {'step': {'warmup': '6 steps', 'milestones': ['4.5 epochs', '2 epochs'], 'factor': 0.5}},
+        np.select([STEP < 6, STEP < 8, STEP < 18], [RAMP, 1, 0.5], 0.25),
+    ),
     'inverse_sqrt': ({'inverse_sqrt': {'rounds': '1.5 epochs'}}, np.minimum(RAMP, RAMP**-0.5)),
 }
 
@@ -148,6 +152,57 @@ def test_a_schedule_that_cannot_act_as_written_warns(remaining, lengths, trainin
         remaining({'cosine': lengths}, training)
 
 
+@pytest.mark.parametrize(
+    ('typed', 'meant', 'message'),
+    [
+        ({'every': 2}, {'every': '2 epochs'}, '1e-06 times its peak in the last 12 of the 24'),
+        ({'milestones': [3, 4]}, {'milestones': ['3 epochs', '4 epochs']}, '0.01 times its peak'),
+        ({'every': 9, 'warmup': '12 epochs'}, {'every': 9, 'warmup': 12}, 'at 0.5 times the full'),
+        ({'every': 9, 'warmup': 96}, {'every': 9, 'warmup': 24}, 'at 0.25 times the full'),
+    ],
+)
+def test_a_schedule_in_the_wrong_unit_warns(remaining, typed, meant, message):
+    with pytest.warns(bosphorus.BosphorusWarning, match=f'{message}.*24 steps or 6 epochs'):
+        error = remaining({'step': typed}, 'ddp')
+    assert remaining({'step': meant}, 'ddp') < error
+
+
+def test_a_slow_decay_and_a_target_within_the_warmup_do_not_warn(remaining):
+    def harmonic():
+        return lambda done: 1 / (1 + done)
+
+    assert remaining(harmonic, 'ddp', {'rounds': 300}) == after(1 / np.arange(1, 301))
+    assert remaining({'warmup': {'rounds': 100}}, 'ddp', {'rounds': 200, 'loss': 4000}) > 0.5
+
+
+def test_a_repeated_milestone_reduces_twice(remaining):
+    schedule = {'step': {'milestones': [10, 10, 20], 'factor': 0.5}}
+    assert remaining(schedule, 'ddp') == after([1] * 10 + [0.25] * 10 + [0.125] * 4)
+
+
+def test_invalid_milestones_are_rejected(remaining):
+    for options, message in [
+        ({}, 'found neither'),
+        ({'milestones': []}, 'found neither'),
+        ({'milestones': [5], 'every': 5}, 'found both'),
+        ({'milestones': [2, '3 epochs']}, 'found rounds and epochs'),
+        ({'milestones': [2, '50%']}, "found '50%'"),
+    ]:
+        with pytest.raises(bosphorus.ScenarioError, match=message):
+            remaining({'step': options}, 'ddp')
+
+
+@pytest.mark.torch
+def test_milestones_equal_those_of_pytorch_which_takes_no_units(remaining):
+    from torch.optim.lr_scheduler import MultiStepLR
+
+    options = {'milestones': [10, 17]}
+    expected = remaining({MultiStepLR: options}, 'ddp')
+    assert remaining({'step': options}, 'ddp') == pytest.approx(expected)
+    with pytest.raises(bosphorus.ScenarioError, match='`milestones` of `step`'):
+        remaining({MultiStepLR: {'milestones': ['3 epochs']}}, 'ddp')
+
+
 def test_invalid_lengths_are_rejected(remaining):
     for lengths, message in [
         ({'rounds': '5 s'}, "cosine.rounds: .*'30 epochs', found '5 s'"),
@@ -196,6 +251,14 @@ def test_the_caveat_names_a_shared_schedule_and_its_remedy_closes_the_gap(tmp_pa
     assert np.ptp(accuracies) < 0.02
 
 
+def test_the_caveat_converts_shared_milestones(tmp_path, capsys):
+    screen, _ = first_screen(tmp_path, capsys, '{step: {milestones: [5, 8]}}', LOCAL_SGD)
+    schedule = re.search(r'step: {milestones: \[[\d.]+ epochs, [\d.]+ epochs]}', screen)[0]
+    screen, accuracies = first_screen(tmp_path, capsys, f'{{{schedule}}}', LOCAL_SGD)
+    assert 'counts rounds' not in screen
+    assert np.ptp(accuracies) < 0.02
+
+
 @pytest.mark.parametrize(
     'study',
     [
@@ -207,4 +270,4 @@ def test_the_caveat_names_a_shared_schedule_and_its_remedy_closes_the_gap(tmp_pa
     ids=['equal rounds', 'no learning', 'no reduction', 'constant'],
 )
 def test_a_schedule_that_cannot_explain_the_result_gets_no_caveat(tmp_path, capsys, study):
-    assert 'counts rounds' not in first_screen(tmp_path, capsys, *study)[0]
+    assert 'counts rounds, so' not in first_screen(tmp_path, capsys, *study)[0]

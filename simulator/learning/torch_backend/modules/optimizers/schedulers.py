@@ -119,6 +119,13 @@ class TorchSchedule:
                 f'{place_of(error)}The scheduler in `learning.lr_schedule` cannot be created: '
                 f'{described_error(error)} Its first argument is the optimizer.'
             ) from error
+        if isinstance(scheduler, sys.modules['torch'].optim.lr_scheduler.MultiStepLR) and any(
+            isinstance(milestone, str) for milestone in scheduler.milestones
+        ):  # PyTorch would never reach them
+            raise DataError(
+                f'Expected numbers of rounds as the milestones of `MultiStepLR`, found '
+                f'{[*scheduler.milestones]}. For steps or epochs, use the `milestones` of `step`.'
+            )
         own = {'scheduler': scheduler, 'interval': 'round'}
         return {'optimizer': optimizer, 'lr_scheduler': [*others, own]}
 
