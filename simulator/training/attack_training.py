@@ -11,12 +11,21 @@ import numpy as np
 from simulator.diagnostics.errors import PluginError
 from simulator.learning import Learning
 from simulator.learning.arrays import Floats, freeze_array
-from simulator.learning.data import Samples
+from simulator.learning.data import Dataset, Samples
 from simulator.learning.models.losses import are_labels
 from simulator.learning.requests import GRADIENT, GradientRequest, Turn, compute_batch
 from simulator.robust.attacks import Shard
 
 NO_OWNER = 2**31  # a worker number that borrows no node's copy of a PyTorch module
+
+
+def as_shard(
+    data: Dataset, samples: Samples | Shard, attacker: int = 0, attackers: int = 1
+) -> Shard:
+    """Return *samples* of *data* as the input of an attack."""
+    white = tuple(data.pixel_scale.normalize(1).tolist())
+    classes = data.task.outputs
+    return Shard(samples.inputs, samples.targets, classes, attacker, attackers, white=white)
 
 
 class AttackTraining:
@@ -53,8 +62,9 @@ class AttackTraining:
             rows = self._rows[device]
             inputs, targets = (freeze_array(array[rows]) for array in self._learning.pool.samples)
             index = [*self._rows].index(device)
-            classes = self._learning.data.task.outputs
-            self._shards[device] = Shard(inputs, targets, classes, index, len(self._rows))
+            self._shards[device] = as_shard(
+                self._learning.data, Samples(inputs, targets), index, len(self._rows)
+            )
         return self._shards[device]
 
     def _loss(self, model: Floats, samples: Shard) -> float:
