@@ -12,8 +12,10 @@ from typing import Any
 
 __all__ = [
     'NO_EFFECT',
+    'TRIGGER_ORDERS',
     'TRIGGER_VALUES',
     'effective_settings',
+    'has_no_crops',
     'is_timeless',
     'lookup',
     'may_bypass_links',
@@ -41,11 +43,13 @@ _WITH_EQUAL_LINKS = frozenset({
 _WITHOUT_TCP_BACKOFF = frozenset(
     {'churn', 'day_night', 'node_failures', 'slow_link', 'slow_device', 'other_job'}
 )
-TRIGGER_VALUES = [
-    f'adversary.{role}.attack.{attack}.value'
+_BACKDOORS = [
+    f'adversary.{role}.attack.{attack}'
     for role in ('workers', 'peers', 'ranks')
     for attack in ('backdoor', 'dba', 'model_replacement', 'neurotoxin')
 ]
+TRIGGER_VALUES = [f'{attack}.value' for attack in _BACKDOORS]
+TRIGGER_ORDERS = [f'{attack}.before_crop' for attack in _BACKDOORS]
 
 
 def lookup(settings: Any, path: str) -> Any:
@@ -182,7 +186,13 @@ def _has_white_trigger(path: str, scenario: Settings) -> bool:
     return lookup(scenario, path) in (None, 1) and not is_normalized
 
 
+def has_no_crops(scenario: Settings) -> bool:
+    """Return whether the training batches are neither cropped nor flipped."""
+    return not any(lookup(scenario, f'learning.augmentation.{key}') for key in ('crop', 'flip'))
+
+
 NO_EFFECT: dict[str, Callable[[Settings], bool]] = {
+    **dict.fromkeys(TRIGGER_ORDERS, has_no_crops),
     **{path: partial(_has_white_trigger, path) for path in TRIGGER_VALUES},
     'cluster.device.stack': _uses_no_stack,
     'cluster.link.latency': _is_one_gpu_node,

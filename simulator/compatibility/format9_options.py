@@ -16,6 +16,12 @@ None to leave the option out. That scenario also lists the run's plug-in compone
 
 from typing import Any
 
+from simulator.compatibility.effects import has_no_crops
+
 __all__ = ['OLD_BEHAVIOR']
 
-OLD_BEHAVIOR: dict[str, Any] = {}
+OLD_BEHAVIOR: dict[str, Any] = {
+    'attacks:backdoor|dba|model_replacement|neurotoxin.before_crop': lambda scenario: (
+        not has_no_crops(scenario)
+    ),
+}

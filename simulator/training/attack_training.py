@@ -17,11 +17,10 @@ from simulator.learning.requests import GRADIENT, GradientRequest, Turn, compute
 from simulator.robust.attacks import Shard
 
 NO_OWNER = 2**31  # a worker number that borrows no node's copy of a PyTorch module
+CLEAN_SAMPLES = 256  # they form one batch, so whole shards could exhaust the memory
 
 
-def as_shard(
-    data: Dataset, samples: Samples | Shard, attacker: int = 0, attackers: int = 1
-) -> Shard:
+def as_shard(data: Dataset, samples: Samples, attacker: int = 0, attackers: int = 1) -> Shard:
     """Return *samples* of *data* as the input of an attack."""
     white = tuple(data.pixel_scale.normalize(1).tolist())
     classes = data.task.outputs
@@ -51,6 +50,19 @@ class AttackTraining:
             'loss': self._loss,
             'gradient': partial(self._gradient, rng, step + 1),
         }
+
+    def clean_gradient(self, rng: np.random.Generator, round_: int, model: Floats) -> Floats | None:
+        """Return the gradient on a batch of all attackers' samples as they were before poisoning.
+
+        The result is None if *model* is only a slice, or no worker is Byzantine.
+        """
+        if self._model_problem(model) or not self._rows:
+            return None
+        rows = self._learning.assigned(np.concatenate([*self._rows.values()]))
+        rows = rng.permutation(rows)[:CLEAN_SAMPLES]
+        data = self._learning.data
+        batch = Samples(data.train.inputs[rows], data.train.targets[rows])
+        return self._gradient(rng, round_, model, as_shard(data, batch))
 
     def _shard(self, device: int) -> Shard:
         if device not in self._rows:
