@@ -8,7 +8,7 @@ from typing import Any
 
 from simulator.registry.learning import MODULE_OPTIMIZER, OPTIMIZERS
 from simulator.scenario.reading.expand import RUN_KEYS
-from simulator.scenario.reading.vary import PLUGIN_RULE
+from simulator.scenario.reading.plugin_rules import PLUGIN_RULE
 from simulator.scenario.schema import Scenario, ScenarioFile
 from simulator.signatures.schema import json_schema, partial, with_nulls
 

@@ -29,6 +29,33 @@ def test_no_grid_is_one_empty_cell():
     assert list(Grid().cells('base')) == [{}]
 
 
+@pytest.mark.parametrize(
+    ('entry', 'kept'),
+    [
+        ('{a: 2, b: {not: y}}', '1x 1y 1z 2y'),
+        ('{a: {not: 1}, b: {not: x}}', '1x 1y 1z 2x'),
+        ('{b: {not: z}}', '1z 2z'),
+        ('{b: {not: z}, variant: x}', '1x 1y 1z 2x 2y 2z'),
+    ],
+)
+def test_not_excludes_all_other_values(entry, kept):
+    grid = cells(f'{{a: [1, 2], b: [x, y, z], exclude: [{entry}]}}')
+    assert [f'{cell["a"]}{cell["b"]}' for cell in grid] == kept.split()
+
+
+@pytest.mark.parametrize(
+    ('entry', 'message'),
+    [
+        ('{a: {not: 3}}', 'not among the varied values'),
+        ('{b: {not: 1}}', 'is not varied'),
+        ('{variant: {not: base}}', 'Unknown variant'),
+    ],
+)
+def test_not_must_name_a_varied_value(entry, message):
+    [problem] = told(f'{{a: [1, 2], exclude: [{entry}]}}')
+    assert message in problem
+
+
 def test_the_first_key_varies_slowest():
     assert cells('{a: [1, 2], b: [x, y]}') == [
         {'a': 1, 'b': 'x'},
