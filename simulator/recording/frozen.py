@@ -12,6 +12,7 @@ import numpy as np
 from numpy.typing import NDArray
 
 from simulator.diagnostics.errors import RunFolderError
+from simulator.host.portability import replace_file
 from simulator.recording.files import make_folder, write_arrays
 
 INPUTS = '.inputs'
@@ -28,7 +29,7 @@ def store_frozen(results: Path, arrays: Mapping[str, NDArray[Any]]) -> str:
         make_folder(file.parent)
         own = file.with_name(f'.{uuid4().hex}')  # parallel runs may write the same file
         write_arrays(own, arrays)
-        own.replace(file)
+        replace_file(own, file)
     return file.name
 
 

@@ -179,3 +179,20 @@ def test_sqlite_accepts_the_uri_of_a_network_share(tmp_path):
 def test_commands_are_quoted_for_the_windows_shell(word, quoted, monkeypatch):
     monkeypatch.setattr(portability, 'is_windows', lambda: True)
     assert portability.join_command(['bosphorus', word]) == f'bosphorus {quoted}'
+
+
+@pytest.mark.slow
+def test_a_run_and_its_report_outlast_a_scanner(monkeypatch):
+    replace, waits, held_until = Path.replace, [], {}
+
+    def replace_after_scan(source, target):
+        if sum(waits) < held_until.setdefault(source, sum(waits) + 0.9):
+            raise PermissionError(13, 'Access is denied')
+        return replace(source, target)
+
+    monkeypatch.setattr(Path, 'replace', replace_after_scan)
+    monkeypatch.setattr(portability, 'sleep', waits.append)
+    result = CliRunner().invoke(main, ['run', 'study.yaml', '--jobs', '1'])
+    assert result.exit_code == 0, result.output
+    assert Path('runs/study/report.html').is_file()
+    assert sum(waits) == pytest.approx(len(held_until))
