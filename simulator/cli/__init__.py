@@ -11,6 +11,7 @@ from importlib import import_module
 import click
 
 from simulator import __version__
+from simulator.diagnostics.device_errors import is_out_of_host_memory
 from simulator.diagnostics.errors import BosphorusError, ScenarioError, Terminated
 from simulator.diagnostics.tracebacks import interruption
 from simulator.host.shadowing import import_from_installation, require_unshadowed
@@ -68,7 +69,9 @@ class Commands(click.Group):
         except KeyboardInterrupt as error:
             click.echo(interruption(error), err=True)
             sys.exit(TRY_AGAIN if isinstance(error, Terminated) else 130)
-        except MemoryError as error:
+        except (MemoryError, RuntimeError) as error:
+            if not is_out_of_host_memory(error):
+                raise
             from simulator.host.memory import out_of_memory_message
 
             click.echo(f'error: {out_of_memory_message(error)}', err=True)

@@ -1,4 +1,4 @@
-"""Recognize PyTorch's errors about a GPU, and give advice on them.
+"""Recognize PyTorch's errors about a GPU or about memory, and give advice on them.
 
 Most of them are a plain `RuntimeError` or `TypeError`, so only their text identifies them.
 """
@@ -8,6 +8,7 @@ from __future__ import annotations
 import re
 
 _OUT_OF_MEMORY = re.compile(r'(CUDA|HIP|XPU|MPS)\b.{0,20} out of memory|_STATUS_ALLOC_FAILED')
+_OUT_OF_HOST_MEMORY = re.compile(r"DefaultCPUAllocator: (can't allocate|not enough) memory")
 _TWO_DEVICES = re.compile(
     r'(on|at) the same device|Input type \(.*\) and weight type|not been allocated on MPS'
     r'|expected device \w+(:\d+)? but got|is on \w+ but expected on|a gradient with device type'
@@ -29,6 +30,12 @@ def is_out_of_gpu_memory(error: BaseException | None) -> bool:
             return True
         error = error.__cause__
     return False
+
+
+def is_out_of_host_memory(error: BaseException) -> bool:
+    """Return whether *error* is a `MemoryError`, or what PyTorch raises in its place."""
+    is_torch = isinstance(error, RuntimeError) and _OUT_OF_HOST_MEMORY.search(str(error))
+    return isinstance(error, MemoryError) or bool(is_torch)
 
 
 def device_advice(error: BaseException) -> str:

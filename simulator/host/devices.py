@@ -106,6 +106,18 @@ def describe_device(place: Any) -> str:
     return f'{place.type} ({product(place)})' if product else str(place.type)
 
 
+def describe_choice(name: str) -> str:
+    """Return the device that *name* selects, and what else `auto` had to choose from."""
+    device = resolve_device(name)
+    if device != 'cpu':  # asking for its product name would initialize the GPU in this process
+        return f'the device `{device}`'
+    if name != AUTO:
+        return 'the CPU'
+    if import_torch().backends.mps.is_available():
+        return "the CPU; `--device mps` selects this Mac's GPU"
+    return 'the CPU, because it finds no CUDA GPU'
+
+
 def _module_of(type_name: str) -> Any:
     return getattr(sys.modules['torch'], type_name, None)
 

@@ -12,7 +12,14 @@ from typing import Any
 from simulator.diagnostics.errors import BosphorusError, DataError
 from simulator.diagnostics.messages import Diagnostic, no_effect
 from simulator.diagnostics.notices import collect_warnings
-from simulator.host.devices import AUTO, device_type, list_gpus, names_accelerator, using_device
+from simulator.host.devices import (
+    AUTO,
+    describe_choice,
+    device_type,
+    list_gpus,
+    names_accelerator,
+    using_device,
+)
 from simulator.learning.torch_backend.modules.detection import is_torch_model
 from simulator.results.traces import read_manifest
 from simulator.scenario import RunSpec
@@ -33,6 +40,13 @@ def unused_device_notices(specs: Iterable[RunSpec], device: str) -> list[str]:
         '`learning.backend: torch` for a built-in network, or select no device.'
     )
     return [no_effect(message, '--device')]
+
+
+def print_device(specs: Iterable[RunSpec], device: str, address: str | None) -> None:
+    """Name the real device on stderr, if a run trains with PyTorch on this machine."""
+    # Checking a run that needs PyTorch has imported it.
+    if address is None and sys.modules.get('torch') and any(_trains_with_torch(specs)):
+        sys.stderr.write(f'PyTorch computes on {describe_choice(device)}\n')
 
 
 def assign_devices(jobs: Sequence[Job], device: str, *, is_local: bool = True) -> list[Job]:

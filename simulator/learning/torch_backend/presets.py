@@ -7,15 +7,19 @@ from typing import Annotated, Any, Literal
 
 from annotated_types import Ge, Le, MultipleOf
 
+from simulator.diagnostics.device_errors import is_out_of_host_memory
 from simulator.diagnostics.errors import DataError
+from simulator.host.memory import refuse_above, total_memory
 from simulator.learning.models import Model
 from simulator.learning.task import (
+    ModelSizeError,
     Task,
     check_input_type,
     check_non_sequential,
     looks_channels_first,
 )
 from simulator.registry.learning import ModelProperties
+from simulator.units import format_bytes
 
 Norm = Literal['batch', 'group']
 Width = Annotated[int, Ge(2), Le(512), MultipleOf(2)]
@@ -75,5 +79,24 @@ def _resnet(name: str, task: Task, **architecture: Any) -> Model:
     is_first = len(shape) == 3 and (looks_channels_first(shape) or shape[0] < shape[1] == shape[2])
     channels = 1 if len(shape) == 2 else shape[0 if is_first else 2]
     build = partial(build_resnet, channels, task.outputs, is_channels_first=is_first)
-    model: Model = build_plugin_model(partial(build, **architecture), task)
+    size = _convolution_bytes(architecture['blocks'], architecture['width'])
+    try:
+        refuse_above(2 * size, name)  # even a run without training has the module and its vector
+        model: Model = build_plugin_model(partial(build, **architecture), task)
+    except (MemoryError, RuntimeError) as error:
+        if not is_out_of_host_memory(error):
+            raise
+        raise ModelSizeError(
+            f'{name}: Not enough memory for `width: {architecture["width"]}`. A run holds several '
+            f'copies of about {format_bytes(size)} each, and may use '
+            f'{format_bytes(total_memory())} on this machine. Halve `width` for a quarter of that '
+            'size.'
+        ) from None
     return model
+
+
+def _convolution_bytes(blocks: tuple[int, ...], width: int) -> float:
+    """Return a lower bound on the weights' size. A stage begins with half as many channels."""
+    return 4 * sum(
+        9 * (width << stage) ** 2 * (2 * count - 0.5) for stage, count in enumerate(blocks)
+    )
