@@ -37,7 +37,7 @@ RESULT = re.compile(rf'{NUMBER.pattern}|\*\* had the ')
 
 TIE = re.compile(
     r'(\*\*[^*]+\*\*) and (\*\*[^*]+\*\*)( [^*:]+: )([^*;]+) and ([^*;]+)'
-    r'(?=; the difference is not significant)'
+    r'(?=\. The difference is not significant)'
 )
 
 
@@ -91,17 +91,19 @@ def test_each_scenario_of_the_course_is_quoted_in_whole_sentences():
         ('0.41', '0.2', False),
         ('Loss was', 'Accuracy was', False),
         ('L2', 'L1', False),
-        (' (not significant)', '', False),
+        (' The difference is not significant.', '', False),
     ],
 )
 def test_a_quote_tolerates_only_noise(old, new, expected):
-    quote = 'Loss was 0.41 with **L2** and 0.52 with **dropout** (not significant).\n'
+    quote = (
+        'Loss was 0.41 with **L2** and 0.52 with **dropout**. The difference is not significant.\n'
+    )
     assert matches(quote, quote.replace(old, new)) == expected
 
 
 def test_only_tied_variants_may_change_places():
     ranking = '**{}** and **{}** took the fewest rounds: {} rounds and {} rounds'
-    tie = ranking + '; the difference is not significant.'
+    tie = ranking + '. The difference is not significant.'
     assert matches(tie.format('A', 'B', 43, 44), tie.format('B', 'A', 41, 43))
     assert not matches(tie.format('A', 'B', 43, 60), tie.format('B', 'A', 43, 60))
     assert not matches(ranking.format('A', 'B', 43, 44), ranking.format('B', 'A', 41, 43))
@@ -130,9 +132,10 @@ def test_every_scenario_gets_a_headline_with_one_seed(tmp_path, monkeypatch):
         file.write_text(re.sub(r'(?m)^(stop: \{rounds: \d+)0\}', r'\1}', file.read_text()))
     headlines = run_course(tmp_path / 'runs', '--seed', '1', course=shipped / 'course')
     assert [file for file, headline in headlines.items() if not RESULT.search(headline)] == []
-    assert [text for text in headlines.values() if len(text.split()) > SWEEP_WORDS] == []
-    others = [headlines[file] for file, quote in QUOTES if not quote.startswith(('From ', 'With '))]
-    clauses = [clause for headline in others for clause in headline.split('; ')]
+    sentences = [sentence for text in headlines.values() for sentence in text.split('. ')]
+    assert [text for text in sentences if len(text.split()) > SWEEP_WORDS] == []
+    others = [headlines[file] for file, quote in QUOTES if not re.search('From |With |At ', quote)]
+    clauses = [clause for headline in others for clause in re.split('[.;] ', headline)]
     assert [clause for clause in clauses if len(clause.split()) > 35] == []
 
 

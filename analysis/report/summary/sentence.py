@@ -75,7 +75,7 @@ class Phrase:
 
     def fits(self, limit: int = MAX_WORDS) -> bool:
         """Return whether the sentence has at most *limit* words, if need be in its short form."""
-        parts = _disambiguate(self).parts
+        parts = disambiguate(self).parts
         return len(''.join(part.short or part.text for part in parts).split()) <= limit
 
     @property
@@ -148,17 +148,11 @@ def join_few(items: Sequence[Phrase | str], limit: int = MAX_NAMES) -> Phrase:
     return join_list([*items[:limit], f'{len(items) - limit} others'])
 
 
-def first_that_fits(wordings: Sequence[Phrase], limit: int = MAX_WORDS) -> Phrase:
-    """Return the first wording of at most *limit* words, or else the last."""
-    fitting = (wording for wording in wordings if _disambiguate(wording).word_count <= limit)
-    return next(fitting, wordings[-1])
-
-
 def render(clause: Phrase, limit: int = MAX_WORDS) -> Markup:
     """Return a clause as a sentence, or '' if it is empty."""
     if not clause:
         return Markup('')
-    clause = _disambiguate(clause)
+    clause = disambiguate(clause)
     parts = [*clause.parts]
     if clause.word_count > limit:
         parts = [part._replace(text=part.short or part.text) for part in parts]
@@ -167,7 +161,7 @@ def render(clause: Phrase, limit: int = MAX_WORDS) -> Markup:
     return Markup(Phrase((*parts, Part('.'))))  # noqa: S704 (`__html__` escapes every part)
 
 
-def _disambiguate(clause: Phrase) -> Phrase:
+def disambiguate(clause: Phrase) -> Phrase:
     """Keep a subject such as `no defense` from negating its clause."""
     parts: list[Part] = []
     for part in clause.parts:

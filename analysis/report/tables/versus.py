@@ -65,17 +65,21 @@ class Versus(NamedTuple):
         return {f'versus {self.rival}' + ' (95 % CI)' * has_intervals: cells}
 
     @property
+    def ties(self) -> dict[Place, Contrast]:
+        """The differences that were tested and are not significant."""
+        gaps = self.distances.items()
+        return {at: gap.contrast for at, gap in gaps if gap.contrast and gap.remark.startswith(TIE)}
+
+    @property
     def tie_note(self) -> str:
         """The meaning of "tie", if some difference was tested and is not significant."""
-        gaps = self.distances.values()
-        ties = [gap.contrast for gap in gaps if gap.contrast and gap.remark.startswith(TIE)]
-        for tie in ties:
+        for tie in self.ties.values():
             if tie.low > tie.neutral or tie.high < tie.neutral:
                 return (
                     'Tie: not significant after correcting for multiple comparisons. The intervals '
                     f'are not corrected, so that of a tie can exclude {tie.neutral:g}.'
                 )
-        return 'Tie: the difference is not significant.' if ties else ''
+        return 'Tie: the difference is not significant.' if self.ties else ''
 
 
 def ranked_groups(study: Study) -> dict[Place, Group]:

@@ -824,7 +824,7 @@ def test_if_all_miss_the_target_the_closest_and_its_limit_are_given(simulate, st
         variants={'small': {'learning': {'optimizer': {'sgd': {'lr': 0.2}}}}, 'large': {}},
     )
     best = totals(study.runs)['test_accuracy'].max()
-    assert headline(study)[0].striptags().endswith(f'large came closest, ending at {best:.3f}.')
+    assert headline(study)[0].striptags().endswith(f'Large came closest, ending at {best:.3f}.')
     assert sentence(study) == cause
 
 
@@ -835,7 +835,7 @@ def test_the_headline_the_sentence_and_the_figure_share_their_condition(simulate
         vary={'cluster.link.latency': ['10 us', '100 us', '1 ms']},
     )
     figure = cause_figure(study)
-    assert headline(study)[0].startswith('From a latency of 10 us to 1 ms')
+    assert 'At a latency of 10 us and 1 ms' in headline(study)[0]
     assert all(
         re.match('At 1 ms|.*At a latency of 1 ms', text)
         for text in (sentence(study), figure.caption)

@@ -21,7 +21,7 @@ COUNTS = re.compile(
 
 
 def text_of(study):
-    """Return the answer, which must be one sentence of short clauses, and its caveat."""
+    """Return the answer, which must be up to three short sentences, and its caveat."""
     study = study.worst_case or study
     [answer] = headline(study)
     is_long = study.design.keys and len({*re.findall(NAME, answer)}) >= 3
@@ -32,10 +32,12 @@ def text_of(study):
 
 
 def check_answer(text, limit=35):
-    clauses = re.sub(r' \((minimum|maximum): [^)]*\)', '', text).split('; ')
+    assert len(re.split(r'\. ', text)) <= 3, text
+    assert not re.search(r', while |\((not significant|undecided)\)', text), text
+    clauses = re.split('[.;] ', re.sub(r' \((minimum|maximum): [^)]*\)', '', text))
     assert max(len(clause.split()) for clause in clauses) <= limit, text
     assert text.endswith('.'), text
-    assert not re.search(r'\. [A-Z]|95 % CI|\(\d+ seeds\)', text), text
+    assert not re.search(r'95 % CI|\(\d+ seeds\)', text), text
 
 
 def column(study, title):

@@ -404,7 +404,7 @@ def test_only_the_unfair_comparison_gets_a_caveat(premise, tmp_path):
 
     study = simulate_pair(unfair, workers, lr, tmp_path)
     assert re.search(expected, caveat_line(study).striptags())
-    assert len(headline(study)[0].split()) <= 35
+    assert max(len(sentence.split()) for sentence in headline(study)[0].split('. ')) <= 35
 
     study = simulate_pair(fair, workers, lr, tmp_path)  # reuses the runs that both have
     assert not caveat_line(study)

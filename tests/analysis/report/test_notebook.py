@@ -26,7 +26,7 @@ def lines(results, **options):
 
 
 def test_results_display_their_headline_and_main_figure(sweep):
-    assert 'a<b led throughout' in sweep.headline
+    assert 'a<b led at every' in sweep.headline
     assert ' '.join(repr(sweep).split()).startswith(sweep.headline)
     [image] = re.findall(r'base64,([^"]+)', sweep._repr_html_())
     assert all(text in b64decode(image).decode() for text in ('a&lt;b', 'time per call', '2 kB'))

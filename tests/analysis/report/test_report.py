@@ -165,7 +165,7 @@ def test_an_unchanged_report_is_not_rebuilt(make_study, tmp_path, monkeypatch):
 def test_a_collective_study_reports_the_fastest_algorithm_per_condition(sizes, tmp_path):
     page = Page(write([sizes], tmp_path / 'r.html').read_text())
 
-    assert 'round_robin led at 1 kB and 10 kB, and ring' in page.text
+    assert 'round_robin led at a vector size of 1 kB and 10 kB, and ring' in page.text
     assert 'Pairwise comparisons by vector size' in page.text
     assert 'Collective steps' in page.text
 

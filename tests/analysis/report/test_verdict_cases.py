@@ -63,7 +63,7 @@ def test_a_missed_target_is_not_replaced_by_the_final_accuracy(simulate):
     case = 'missed_target_ranks_final_accuracy'
     study = simulate(case)
     assert study.criterion.by == 'time_to_target'
-    assert text_of(study).startswith('No variant reached 90 % accuracy; dense came closest')
+    assert text_of(study).startswith('No variant reached 90 % accuracy. Dense came closest')
     assert suggested_settings(study) == ['stop.rounds=100', 'stop.accuracy=0.9']
     assert winner(simulate(case, *suggested_settings(study))) == 'compressed'
 
@@ -282,7 +282,7 @@ def test_rounds_of_different_size_are_compared_at_equal_time(tmp_path, options, 
             'FedBuff': {'training': {'fedbuff': buffered}},
         },
     )
-    assert re.search(rf'but their rounds differ in size\..* {caveat}', text_of(study))
+    assert re.search(rf'because their rounds differ in size\..* {caveat}', text_of(study))
     remarks = ' '.join([text_of(study), *(note.striptags() for note in notes(study))])
     assert re.search(r'after [\d.]+ s each, FedBuff was ahead', remarks)
 

@@ -163,7 +163,9 @@ def winner_survives_an_irrelevant_change(screen, seed):
     ]
     changes, allowed = twins[seed % len(twins)]
     twin = screen.twin(**changes)
-    is_survivor = f'while <b>{allowed[0]}</b> learned' in twin.headline
+    is_survivor = bool(re.match('[^.]*(stalled|diverged|ended at chance)', twin.headline)) and (
+        re.findall(NAME, twin.headline.partition('. ')[2])[:1] == allowed[:1]
+    )
     assert twin.winner in allowed or is_survivor, twin.text
 
 

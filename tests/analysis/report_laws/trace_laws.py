@@ -124,10 +124,12 @@ def answer_has_the_values_and_the_best_variant(screen):
 
 
 def sweep_gives_the_ends_of_each_named_variant(screen):
-    if not screen.settings.swept or not screen.headline.startswith('From '):
+    if not screen.settings.swept or not re.search(r'\. (From |At [^,]* and )', screen.headline):
+        return
+    if 'ended at chance' in screen.headline:  # the values end before that condition
         return
     slack = SLACK.get(screen.by, 0.002)
-    change = f'from ({NUMBER})(?: samples/s| rounds)? to ({NUMBER})(?: samples/s| rounds)?'
+    change = f' ({NUMBER})(?: samples/s| rounds)? (?:to|and) ({NUMBER})(?: samples/s| rounds)?'
     assert len(screen.runs.keys() & re.findall(NAME, screen.headline)) >= 2
     for start, _, _, end, _, _, name in re.findall(f'{change} with {NAME}', screen.headline):
         by_condition = {}
@@ -137,6 +139,16 @@ def sweep_gives_the_ends_of_each_named_variant(screen):
         if len(means := means[np.isfinite(means)]):
             assert shows(start, means[0], slack), (name, means)
             assert shows(end, means[-1], slack), (name, means)
+
+
+def answer_has_few_sentences_and_failures_first(screen):
+    first, *others = screen.headline.split('. ')
+    assert len(others) <= 2
+    assert not re.search('stalled|ended at chance', ' '.join(others))
+    if screen.settings.swept and len(screen.runs) > 1:
+        assert re.search(
+            ' led |ahead|not tested|stalled|diverged|chance|missed|No variant|not comp', first
+        )
 
 
 def distances_are_paired_by_seed(screen):
@@ -239,6 +251,7 @@ TRACE_LAWS = (
     table_has_the_values_and_the_misses,
     answer_has_the_values_and_the_best_variant,
     sweep_gives_the_ends_of_each_named_variant,
+    answer_has_few_sentences_and_failures_first,
     distances_are_paired_by_seed,
     time_per_round_covers_finished_rounds,
     stalls_are_reported,

@@ -1,4 +1,4 @@
-"""The answer if training stalled, diverged or ended at chance for some variants."""
+"""The answer if training stalled, diverged or ended at chance."""
 
 from __future__ import annotations
 
@@ -9,10 +9,13 @@ from analysis.arrangement.groups import Group
 from analysis.metrics.robustness import byzantine
 from analysis.ranking.measures import Criterion
 from analysis.ranking.statistics import mean_of
+from analysis.report.phrases import MAX_NAMES
 from analysis.report.study import Study
 from analysis.report.summary.answer import Answer
 from analysis.report.summary.answers.learning import AT_CHANCE, Failure, Learning, finished
 from analysis.report.summary.answers.ranking import about_training
+from analysis.report.summary.answers.sweep import target_range
+from analysis.report.summary.answers.winners import doubt_on_lead
 from analysis.report.summary.outcomes import (
     Comparison,
     has_no_mean,
@@ -21,9 +24,10 @@ from analysis.report.summary.outcomes import (
     where_all,
 )
 from analysis.report.summary.sentence import (
+    EMPTY,
     Phrase,
     compose,
-    first_that_fits,
+    disambiguate,
     join_few,
     join_list,
     join_words,
@@ -50,22 +54,37 @@ class Failures:
         failures = {cell: self._learning.failure(group) for cell, group in self._cells.items()}
         self._failures = {cell: failure for cell, failure in failures.items() if failure}
 
-    def of_some_variants(self) -> Answer | None:
-        """Name the variants that failed under a condition, and those that did not."""
-        contests = [p for p in self._places if self._failed(p) and self._survivors(p)]
-        if not contests:
+    def answer(self) -> Answer | None:
+        """State the failures and then the other results, or return None without a failure."""
+        if not self._failures or self._is_accuracy_uninformative():
             return None
-        place = max(contests, key=lambda place: (len(self._failed(place)), place))
-        survivors = self._survivors(place)
-        best = next(iter(survivors.values()))
-        pairs = self._against(best, [self._cells[v, place] for v in self._failed(place)])
-        named = [best, pairs[0].behind] if pairs else []
-        plain, short = (
-            Answer(self._outcome(place, count), named, quoted=[*survivors.values()][:count])
-            for count in (None, 1)
+        study = self._study
+        failed = [self._cells[cell].first for cell in self._failures]
+        others = [g for g in study.compared or study.design.groups if g.first not in failed]
+        places = [place for place in self._places if self._survivors(place)]
+        # The study's own design lacks the runs that stalled, so it cannot name their conditions.
+        if places and (study.stalled or any(map(self._failed, places))):
+            hardest = max(places, key=lambda place: (len(self._failed(place)), place))
+            rest = self._compare_survivors(hardest)
+        elif others or not any(map(study.criterion.arrived, study.groups)):
+            rest = self._rank(study.compared or others)
+        else:  # no failure wins against another
+            rest = Answer(EMPTY)
+        return rest._replace(failure=self._describe(), failed=[*rest.failed, *failed])
+
+    def _is_accuracy_uninformative(self) -> bool:
+        """Return whether another metric is ranked, and no accuracy shows any learning."""
+        return (
+            all(failure.verb == AT_CHANCE for failure in self._failures.values())
+            and self._study.criterion.by not in ('final_accuracy', 'worst_accuracy')
+            and not any(map(self._learning.has_learned, self._study.groups))
         )
-        rests = [*self._ranking([*survivors.values()]), *self._tolerance(plain), plain, short]
-        answer = self._join(self._describe(), rests)
+
+    def _compare_survivors(self, place: int) -> Answer:
+        survivors = [*self._survivors(place).values()]
+        pairs = self._against(survivors[0], [self._cells[v, place] for v in self._failed(place)])
+        named = pairs[0].groups if pairs else ()
+        answer = self._ranking(survivors) or self._results(place)._replace(named=named)
         is_attack = bool(pairs) and bool(byzantine(pairs[0].behind.first))
         return answer._replace(
             quoted=[*filter(answer.quotes, self._cells.values())],
@@ -73,29 +92,6 @@ class Failures:
             unstated=[*answer.unstated, *pairs],
             explained=pairs[:1] if is_attack else answer.stated[:1],
         )
-
-    def of_all_variants(self) -> Answer | None:
-        """Name the conditions under which no variant has a result, and one under which all have."""
-        lost = [
-            place
-            for place in self._places
-            if len(self._failed(place)) == len(self._under(place))
-            and any(self._failures[v, place].verb != AT_CHANCE for v in self._failed(place))
-        ]
-        kept = [p for p in self._places if not self._failed(p) and self._survivors(p)]
-        if not lost or not kept:
-            return None
-        leaders = {next(iter(self._survivors(place).values())): place for place in kept}
-        place = leaders[(self._metric([*leaders]).ranked(leaders) or [*leaders])[0]]
-        is_alone = len(self._design.variants) == 1
-        verb = _verb(failure for (_, at), failure in self._failures.items() if at in lost)
-        who = 'training' if is_alone else 'every variant'
-        value = self._value([*self._survivors(place).values()])
-        plain = Answer(join_words(value, self._where([place], again=True)))
-        rests = self._tolerance(plain)
-        if is_alone and len(kept) > 1 and not (self._study.stalled or self._study.missed):
-            rests.append(self._rank([self._cells[0, place] for place in kept]))
-        return self._join([compose('{} {} {}', who, verb, self._where(lost))], [*rests, plain])
 
     def _under(self, place: int) -> dict[int, Group]:
         return {variant: group for (variant, at), group in self._cells.items() if at == place}
@@ -121,51 +117,31 @@ class Failures:
         has_values = not is_pooled and not any(has_no_mean(criterion, group) for group in groups)
         return criterion if has_values or isnan(score.score(groups[0])) else score
 
-    def _outcome(self, place: int, count: int | None) -> Phrase:
-        """Name the first *count* survivors under a condition, or all, and give their results."""
-        survivors = dict([*self._survivors(place).items()][:count])
-        names = join_few([subject(self._design, variant) for variant in survivors], 2)
-        verb = 'learned' if all(map(self._learning.has_learned, survivors.values())) else 'finished'
-        is_only_place = {at for _, at in self._failures} == {place}
-        where = '' if is_only_place else self._where([place], again=True)
-        value = self._value([*survivors.values()])
-        if any(variant in survivors for variant, _ in self._failures):  # it failed elsewhere
-            return compose('{}: {}', join_words(names, verb, where), value)
-        return join_words(compose('{} {}: {}', names, verb, value), where)
-
-    def _value(self, groups: Sequence[Group]) -> Phrase:
-        """Give the results of some groups in their order, or else their range."""
+    def _results(self, place: int) -> Answer:
+        """Give the results of the survivors under a condition."""
+        study, survivors = self._study, self._survivors(place)
+        groups = [*survivors.values()]
         metric = self._metric(groups)
-        if len(groups) < 3:
-            values = join_items([*dict.fromkeys(map(metric.format_result, groups))])
-        else:
-            ordered = sorted(groups, key=lambda group: mean_of(metric.completed(group)))
-            ends = map(metric.format_completed, (ordered[0], ordered[-1]))
-            values = format_range(*ends)
-        missed = ', short of the target' * bool(self._study.missed)
-        return compose('{} was {}{}', metric.subject, values, missed)
+        result = _format_results(
+            metric, {g: subject(self._design, v) for v, g in survivors.items()}
+        )
+        result += ', short of the target' * bool(study.missed)
+        if len(self._places) == 1:
+            return Answer(result, quoted=groups)
+        is_only_place = {at for _, at in self._failures} == {place}
+        where = 'there' if is_only_place else self._where([place])
+        is_ranked = metric is study.sentence_criterion and not study.stalled
+        doubt = doubt_on_lead(study, place) if is_ranked and groups[1:] else EMPTY
+        answer = Answer(compose('{}, {}', where, result), quoted=groups, doubt=doubt)
+        return answer.with_additions(target_range(study)) if is_ranked else answer
 
-    def _ranking(self, survivors: Sequence[Group]) -> list[Answer]:
+    def _ranking(self, survivors: Sequence[Group]) -> Answer | None:
         """Compare the survivors under a single condition, unless a failed variant ranks first."""
         study, firsts = self._study, {group.first for group in survivors}
         groups = [group for group in study.compared if group.first in firsts]
         if len(self._places) > 1 or len(groups) < 2 or study.missed:
-            return []
-        return [self._rank(groups)] if study.criterion.ranked(study.compared)[0] in groups else []
-
-    def _tolerance(self, plain: Answer) -> list[Answer]:
-        """Say up to which value of a sweep the variants that did not always fail met the target."""
-        design = self._design
-        if not design.axis or len(self._places) < 2 or self._study.missed:
-            return []
-        # Variants are easier to compare by their limits if the failing ones have been named.
-        variants = {variant for variant, _ in self._cells}
-        variants = variants - {variant for variant, _ in self._failures} or variants
-        first, last = (len(self._failed(self._places[end])) for end in (0, -1))
-        order = self._places[:: -1 if first > last else 1]
-        clause = self._learning.tolerance(design, [*variants], order)
-        misses = [group.first for (v, _), group in self._cells.items() if v in variants]
-        return [plain._replace(result=clause, failed=misses)] if clause else []
+            return None
+        return self._rank(groups) if study.criterion.ranked(study.compared)[0] in groups else None
 
     def _against(self, best: Group, failed: Sequence[Group]) -> list[Comparison]:
         """Test a survivor against the failed groups, the worst first, to check their settings."""
@@ -183,41 +159,48 @@ class Failures:
             for pair in pairs
         ]
 
-    def _where(self, places: Sequence[int], *, again: bool = False) -> str:
+    def _where(self, places: Sequence[int]) -> str:
         if len(self._places) > 1:
-            return where_all(self._design, places, again=again)
-        return '' if again else 'under an attack' * self._design.worst
+            return where_all(self._design, places)
+        return 'under an attack' * self._design.worst
 
-    def _describe(self) -> list[Phrase]:
-        """Word the failures by variant, and then, for lack of room, all at once."""
-        design, variants = self._design, dict.fromkeys(v for v, _ in self._failures)
-        by_outcome: dict[tuple[str, tuple[int, ...]], list[Phrase]] = {}
+    def _describe(self) -> Phrase:
+        """Give one clause for each of up to two outcomes, or else one clause for all."""
+        variants = [*dict.fromkeys(variant for variant, _ in self._failures)]
+        by_outcome: dict[tuple[str, str], list[int]] = {}
         for variant in variants:
             own = {at: failure for (v, at), failure in self._failures.items() if v == variant}
-            outcome = _verb(own.values()), tuple(own)
-            by_outcome.setdefault(outcome, []).append(subject(design, variant))
+            by_outcome.setdefault((_verb(own.values()), self._where([*own])), []).append(variant)
+        if len(by_outcome) > 2:
+            places = {where for _, where in by_outcome}
+            where = places.pop() if len(places) == 1 else 'under some conditions'
+            by_outcome = {(_verb(self._failures.values()), where): variants}
         clauses = [
-            join_words(join_few(names, 2), verb, self._where(places))
-            for (verb, places), names in by_outcome.items()
+            join_words(self._names(alike), *outcome) for outcome, alike in by_outcome.items()
         ]
-        where = self._where([0]) if len(self._places) == 1 else 'under some conditions'
-        names = [subject(design, variant) for variant in variants]
-        verb = _verb(self._failures.values())
-        wordings = [join_list(clauses)] if len(clauses) < 3 else []
-        wordings += [join_words(join_few(names, limit), verb, where) for limit in (2, 1)]
-        rivals = [*self._under(self._places[0]).values()]
-        return [about_training(wording, rivals) for wording in wordings]
+        return about_training(join_list(clauses), [*self._under(self._places[0]).values()])
 
-    def _join(self, openings: Sequence[Phrase], rests: Sequence[Answer]) -> Answer:
-        """Return the most informative pair of clauses that fits into one sentence."""
-        answers = {
-            compose('{}, while {}', opening, rest.result): rest
-            for opening in openings
-            for rest in rests
-        }
-        result = first_that_fits([*answers])
-        failed = [self._cells[cell].first for cell in self._failures]
-        return answers[result]._replace(result=result, failed=[*answers[result].failed, *failed])
+    def _names(self, variants: Sequence[int]) -> Phrase:
+        if 1 < len(variants) == len(self._design.variants):
+            return compose('every variant')
+        return join_few([subject(self._design, variant) for variant in variants], 2)
+
+
+def _format_results(metric: Criterion, names: Mapping[Group, Phrase]) -> Phrase:
+    """Give the results of a few named groups in their order, or else their range."""
+    values = {group: metric.format_result(group) for group in names}
+    value, *others = dict.fromkeys(values.values())
+    if others and len(names) < MAX_NAMES:
+        results = [compose('{} for {}', values[group], name) for group, name in names.items()]
+        return compose('{} was {}', metric.subject, join_list(results))
+    if others:
+        ordered = sorted(names, key=lambda group: mean_of(metric.completed(group)))
+        value = format_range(*map(metric.format_completed, (ordered[0], ordered[-1])))
+    listed = join_few([*names.values()], 2)
+    if metric.by == 'final_accuracy' and metric.curve == 'test_accuracy':
+        return disambiguate(compose('{} reached an accuracy of {}', listed, value))
+    result = compose('{} was {}', metric.subject, value)
+    return compose('{} for {}', result, listed) if listed.starts_with_name else result
 
 
 def _verb(failures: Iterable[Failure]) -> str:

@@ -9,6 +9,7 @@ from statistics import fmean
 from analysis.arrangement.design import Design
 from analysis.arrangement.groups import Group
 from analysis.ranking.measures import Criterion
+from analysis.reading.load import Run
 from analysis.report.phrases import MAX_NAMES
 from analysis.report.summary.outcomes import has_no_mean, where_all
 from analysis.report.summary.sentence import (
@@ -22,6 +23,7 @@ from analysis.report.summary.sentence import (
     join_words,
 )
 from analysis.wording import grammar
+from analysis.wording.text import join_items
 
 
 class Line:
@@ -32,10 +34,18 @@ class Line:
     places : dict of Group to int
         The condition of each group. A variant that lacks the swept key has a single group.
     groups : list of Group
-        Those that have a mean, in the order of the sweep, or backward from a baseline at its end.
+        Those that have a mean and no *omitted* run, in the order of the sweep, or backward from a
+        baseline at its end.
     """
 
-    def __init__(self, criterion: Criterion, design: Design, variant: int, name: str):
+    def __init__(
+        self,
+        criterion: Criterion,
+        design: Design,
+        variant: int,
+        name: str,
+        omitted: Collection[Run] = (),
+    ):
         self.criterion = criterion
         self.design = design
         self.name = name
@@ -43,7 +53,11 @@ class Line:
         cells = sorted(design.cells.items(), reverse=is_backward)
         self._cells = {place: group for (row, place), group in cells if row == variant}
         self.places = {group: place for place, group in self._cells.items()}
-        self.groups = [group for group in self.places if not has_no_mean(criterion, group)]
+        self.groups = [
+            group
+            for group in self.places
+            if not has_no_mean(criterion, group) and group.first not in omitted
+        ]
 
     @property
     def span(self) -> list[Group]:
@@ -72,6 +86,11 @@ class Line:
         return roles
 
     @property
+    def is_flat(self) -> bool:
+        """Whether all results that the sentence gives look the same."""
+        return len({*map(self.criterion.format_mean, self.span)}) == 1 and not self.inner
+
+    @property
     def quoted(self) -> list[Group]:
         """The groups whose results the sentence gives."""
         return [*self.span, *self.inner]
@@ -94,17 +113,20 @@ class Line:
         return '' if is_constant else where_all(self.design, sorted(places), again=again)
 
 
-def lines_of(criterion: Criterion, design: Design) -> list[Line]:
+def lines_of(criterion: Criterion, design: Design, omitted: Collection[Run]) -> list[Line]:
     """Return one line per variant."""
-    return [Line(criterion, design, row, name) for row, name in enumerate(design.variants)]
+    return [Line(criterion, design, row, name, omitted) for row, name in enumerate(design.variants)]
 
 
 def describe_lines(lines: Sequence[Line], changed: Collection[Line]) -> Phrase:
     """Give one clause per line. The ends of those in *changed* differ significantly."""
     opening = _shared_conditions(lines)
+    is_listed = bool(opening) and len(lines[0].design.conditions) == 2
+    # A sentence that mixed "rose" and "went" would hide a test result in its verbs.
+    is_clear = all(line in changed and not line.inner for line in lines if not line.is_flat)
     by_clause: dict[tuple[str, Phrase, str], list[Line]] = {}
     for line in lines:
-        verb, values = _values(line, is_clear=line in changed, is_placed=not opening)
+        verb, values = _values(line, is_clear=is_clear, is_placed=not opening, is_listed=is_listed)
         by_clause.setdefault((verb, values, _inner_values(line)), []).append(line)
     clauses, previous = [], ''
     for (verb, values, inner), alike in by_clause.items():
@@ -121,13 +143,15 @@ def _shared_conditions(lines: Sequence[Line]) -> str:
         return ''
     line = varied[0]
     design, places = line.design, [line.places[group] for group in line.span]
+    if design.axis and len(design.conditions) == 2:
+        return f'at {grammar.on(design, join_items([*map(design.label, places)]))},'
     if design.axis:
         return f'from {grammar.at(design, places[0])} to {design.label(places[1])},'
     names = join_list([grammar.phrase(design, place) for place in places])
     return f'with {names},' if line.is_listed else ''
 
 
-def _values(line: Line, *, is_clear: bool, is_placed: bool) -> tuple[str, Phrase]:
+def _values(line: Line, *, is_clear: bool, is_placed: bool, is_listed: bool) -> tuple[str, Phrase]:
     """Return the verb of a line's clause and its values, with their conditions if *is_placed*."""
     criterion, span = line.criterion, line.span
     means = [*map(criterion.format_mean, span)]
@@ -135,9 +159,9 @@ def _values(line: Line, *, is_clear: bool, is_placed: bool) -> tuple[str, Phrase
         join_words(mean, line.where(group, again=group is not span[0]) * is_placed)
         for group, mean in zip(span, means, strict=True)
     ]
-    if line.is_listed or len(span) == 1:
+    if is_listed or line.is_listed or len(span) == 1:
         return 'was', join_list(values)
-    if means[0] == means[1] and not line.inner:
+    if line.is_flat:
         where = where_all(line.design, sorted(line.places[group] for group in line.groups))
         return 'stayed', join_words('at', means[0], where * is_placed)
     if not line.design.axis:
@@ -146,7 +170,7 @@ def _values(line: Line, *, is_clear: bool, is_placed: bool) -> tuple[str, Phrase
         )
         return 'was', compose('between {} and {}', Phrase((low,)), Phrase((high,)))
     direction = 'rose' if criterion.mean(span[1]) > criterion.mean(span[0]) else 'fell'
-    return direction if is_clear and not line.inner else 'went', compose('from {} to {}', *values)
+    return direction if is_clear else 'went', compose('from {} to {}', *values)
 
 
 def _inner_values(line: Line) -> str:
@@ -160,4 +184,6 @@ def _inner_values(line: Line) -> str:
 def _names(lines: Sequence[Line]) -> Phrase:
     names = [as_name(line.name) for line in lines if line.name]
     preposition = 'with' if lines[0].design.axis else 'for'  # named conditions already take `with`
-    return join_words(preposition, join_few(names)) if names else EMPTY
+    # Without this word, two values before two names would read as one value per name.
+    each = 'both' * (len(names) == 2) + 'each of' * (len(names) > 2)
+    return join_words(preposition, each, join_few(names)) if names else EMPTY

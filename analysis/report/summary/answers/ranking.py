@@ -12,7 +12,7 @@ from analysis.ranking.measures import Criterion
 from analysis.ranking.significance import adjust_p_values
 from analysis.ranking.verdict import Verdict, evaluate
 from analysis.report.study import Study
-from analysis.report.summary.answer import UNTESTED, Answer, qualifier
+from analysis.report.summary.answer import NOT_SIGNIFICANT, UNTESTED, Answer, qualifier
 from analysis.report.summary.outcomes import (
     Comparison,
     against_best,
@@ -21,10 +21,10 @@ from analysis.report.summary.outcomes import (
     sameness,
 )
 from analysis.report.summary.sentence import (
+    EMPTY,
     Phrase,
     as_name,
     compose,
-    first_that_fits,
     join_few,
     join_list,
 )
@@ -37,17 +37,14 @@ def ranking(study: Study, groups: Sequence[Group]) -> Answer:
     """Name the best of *groups* and the next one, or those that tie for first place."""
     verdict = evaluate(study.sentence_criterion, groups)
     if not verdict.tests:
-        return Answer(
-            _single_result(study.sentence_criterion, verdict.order[0], groups), verdict.order
-        )
-    result, rivals = _describe(study.sentence_criterion, verdict)
+        return _single_result(study.sentence_criterion, verdict.order[0], groups)
+    answer = _describe(study.sentence_criterion, verdict)
     pairs = against_best(verdict)
-    return Answer(
-        about_training(result, groups),
-        [verdict.order[0], *rivals],
-        [pair for pair in pairs if pair.behind in rivals],
-        [pair for pair in pairs if pair.behind not in rivals],
-        quoted=[group for group in groups if group.label in result.texts('name')],
+    return answer._replace(
+        result=about_training(answer.result, groups),
+        stated=[pair for pair in pairs if pair.behind in answer.named],
+        unstated=[pair for pair in pairs if pair.behind not in answer.named],
+        quoted=[group for group in groups if group.label in answer.result.texts('name')],
     )
 
 
@@ -64,22 +61,22 @@ def value_range(study: Study, groups: Sequence[Group]) -> Answer | None:
     values = join_list([f'{criterion.format_mean(g)} with {g.label}' for g in extremes])
     result = compose('{} was {}', criterion.subject, 'between ' * (len(ranked) > 2) + values)
     pair = Comparison(best, worst, tests[best, worst])
-    return Answer(result + qualifier(pair.test), pair.groups, [pair])
+    return Answer(result, pair.groups, [pair], doubt=qualifier(pair.test))
 
 
-def _describe(criterion: Criterion, verdict: Verdict) -> tuple[Phrase, list[Group]]:
-    """Return the sentence, and the rivals of the first variant that it is about."""
+def _describe(criterion: Criterion, verdict: Verdict) -> Answer:
+    """Describe the first variant and its closest rivals."""
     first, second, *_ = verdict.order
     if verdict.winner and not criterion.look_equal(first, second):
-        return _lead(criterion, criterion.wins, first, second), [second]
+        return Answer(_lead(criterion, criterion.wins, first, second), [first, second])
     alike = [group for group in verdict.tests if criterion.look_equal(first, group)]
     tests = {g: test for g, test in verdict.tests.items() if g in (*verdict.level, *alike)}
     if rivals := [group for group, test in tests.items() if test.limit][:1]:
-        return _undecided(criterion, [first, *rivals]), rivals
+        return Answer(_undecided(criterion, [first, *rivals]), [first, *rivals])
     if rivals := [group for group in verdict.contested if group not in alike][:1]:
         how = 'in most seeds' if has_no_mean(criterion, rivals[0]) else 'in the paired test'
         results = list_results(criterion, [first, *rivals])
-        return compose('{}; the latter did better {}', results, how), rivals
+        return Answer(results, [first, *rivals], doubt=compose('the latter did better {}', how))
     equal = [group for group, test in tests.items() if test.contrast.equal or group in alike]
     is_untested = any(test.too_few_seeds for g, test in tests.items() if g not in equal)
     if equal and (is_untested or len(equal) == len(tests)):
@@ -88,12 +85,12 @@ def _describe(criterion: Criterion, verdict: Verdict) -> tuple[Phrase, list[Grou
         claim = same if is_all else f'shared the {criterion.superlative}'
         names = join_few([*map(as_name, (first, *equal))], 2)
         result = compose('{} {}: {}', names, claim, criterion.format_result(first))
-        return (result + UNTESTED if is_untested else result), equal
+        return Answer(result, [first, *equal], doubt=UNTESTED if is_untested else EMPTY)
     if is_untested:
         claim = f'had the {criterion.superlative}'
-        return _lead(criterion, claim, first, second) + UNTESTED, [second]
+        return Answer(_lead(criterion, claim, first, second), [first, second], doubt=UNTESTED)
     rivals = [group for group in tests if not has_no_mean(criterion, group)] or [*tests]
-    return _tie(criterion, [first, *rivals], verdict.order), rivals
+    return _tie(criterion, [first, *rivals], verdict.order)
 
 
 def _lead(criterion: Criterion, claim: str, first: Group, second: Group) -> Phrase:
@@ -105,29 +102,29 @@ def _lead(criterion: Criterion, claim: str, first: Group, second: Group) -> Phra
     )
 
 
-def _tie(criterion: Criterion, tied: list[Group], order: Sequence[Group]) -> Phrase:
-    """Give the variants that the first does not beat, or count them if that takes too long."""
-    first, *rivals = tied
-    others = f'{len(rivals)} other variants' if rivals[1:] else as_name(rivals[0])
-    value = criterion.format_result(first)
-    template = '{} had the {}, {}, but was not significantly ahead of {}'
-    counted = compose(template, as_name(first), criterion.superlative, value, others)
-    if alike := [as_name(group) for group in rivals if criterion.look_equal(first, group)]:
-        template = '{} shared the {}, {}; no variant was significantly ahead'
-        counted = compose(
-            template, join_few([as_name(first), *alike], 2), criterion.superlative, value
-        )
+def _tie(criterion: Criterion, tied: list[Group], order: Sequence[Group]) -> Answer:
+    """Give the variants that the first does not beat."""
     if len(tied) > _MAX_TIED or any(has_no_mean(criterion, group) for group in tied):
-        return counted
-    results = list_results(criterion, tied)
+        return _counted_tie(criterion, tied)
+    result = list_results(criterion, tied)
     if len(tied) < len(order) and tied == order[: len(tied)]:
-        names, values = (
-            join_list([*map(as_name, tied)]),
-            join_list([*map(criterion.format_mean, tied)]),
-        )
-        results = compose('{} {}: {}', names, criterion.wins, values)
-    gap = 'none is significantly ahead' if rivals[1:] else 'the difference is not significant'
-    return first_that_fits([compose('{}; {}', results, gap), counted])
+        names = join_list([*map(as_name, tied)])
+        values = join_list([*map(criterion.format_mean, tied)])
+        result = compose('{} {}: {}', names, criterion.wins, values)
+    doubt = compose('none of them is significantly ahead') if tied[2:] else NOT_SIGNIFICANT
+    return Answer(result, tied, doubt=doubt)
+
+
+def _counted_tie(criterion: Criterion, tied: list[Group]) -> Answer:
+    """Give only the best result of a tie."""
+    first, *rivals = tied
+    best = f'the {criterion.superlative}: {criterion.format_result(first)}'
+    if alike := [as_name(group) for group in rivals if criterion.look_equal(first, group)]:
+        result = compose('{} shared {}', join_few([as_name(first), *alike], 2), best)
+        return Answer(result, tied, doubt=compose('no variant is significantly ahead'))
+    others = f'{len(rivals)} other variants' if rivals[1:] else as_name(rivals[0])
+    doubt = compose('it is not significantly ahead of {}', others)
+    return Answer(compose('{} had {}', as_name(first), best), tied, doubt=doubt)
 
 
 def list_results(criterion: Criterion, groups: Sequence[Group]) -> Phrase:
@@ -147,17 +144,18 @@ def _undecided(criterion: Criterion, groups: Sequence[Group]) -> Phrase:
     return compose('{} is undecided between {}', criterion.subject, join_list(results))
 
 
-def _single_result(criterion: Criterion, group: Group, groups: Sequence[Group]) -> Phrase:
+def _single_result(criterion: Criterion, group: Group, groups: Sequence[Group]) -> Answer:
     """Describe the only group that recorded the primary metric."""
     result = compose('{} was {}', criterion.subject, placed_result(criterion, group))
     if others := [as_name(other) for other in groups if other is not group]:
-        return compose(
-            '{} for {}; it was not recorded for {}', result, as_name(group), join_few(others, 2)
-        )
+        doubt = compose('it was not recorded for {}', join_few(others, 2))
+        return Answer(compose('{} for {}', result, as_name(group)), [group], doubt=doubt)
     if is_final_value(criterion) and (budget := common_budget([group])):
         result += f' after {budget}'
     before = quantity(criterion.before(group), criterion.measure.kind)
-    return result if before == '–' else compose('{}, versus {} before training', result, before)
+    if before != '–':
+        result += f', versus {before} before training'
+    return Answer(result, [group])
 
 
 def about_training(sentence: Phrase, groups: Sequence[Group]) -> Phrase:

@@ -72,7 +72,7 @@ def test_rules_are_compared_within_each_condition(study_of):
     costs = [[cell.value.mean for cell in row.cells[2:]] for row in report.table.rows]
     assert np.allclose(costs, [[0.1, 4000], [0.2, 4000]])
     assert [panel.title for panel in report.figure.panels] == ['a', 'b']
-    assert 'a led at 1, and b at 3' in report.headline[0].striptags()
+    assert 'a led at 1 Byzantine node, and b at 3' in report.headline[0].striptags()
 
 
 def test_latex_headings_of_several_keys_are_stacked(study_of):
@@ -87,13 +87,13 @@ def test_nothing_is_bold_without_a_test(study_of):
     assert not any(cell.best for row in table.rows for cell in row.cells)
     marked = [['†' in cell.text for cell in row.cells[:2]] for row in table.rows]
     assert marked == [[True, False], [False, True]]
-    assert '† Highest mean in the column; significance was not tested' in table.note
+    assert '† Highest mean in the column.' in table.note
 
 
 def test_with_one_seed_the_headline_gives_the_values_and_claims_no_lead(study_of):
     report = content(study_of({cell: [mean] for cell, mean in MEANS.items()}))
-    assert report.headline[0].endswith('from 0.800 to 0.200 with <b>a</b>.')
-    assert 'significance was not tested' in report.table.note
+    assert report.headline[0].endswith('0.800 and 0.200 with <b>a</b>.')
+    assert 'significance was not tested' in report.headline[0]
 
 
 def test_bold_marks_are_corrected_for_the_number_of_columns(study_of):
@@ -133,7 +133,7 @@ def test_report_has_backdoor_and_detection_tables(study_of):
     tables = [table for section in report.sections[:2] for table in section.tables]
     values = {t.title: [cell.value.mean for cell in t.rows[0].cells] for t in tables}
     assert values == {'Backdoor': [0.25, 0.9], 'Detection': [0.5, 0.75]}
-    assert "; the backdoor's success rate was 0.250" in report.headline[0].striptags()
+    assert ". The backdoor's success rate was 0.250" in report.headline[0].striptags()
 
 
 def test_label_flipping_is_not_called_a_backdoor(study_of):

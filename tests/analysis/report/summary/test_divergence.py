@@ -62,21 +62,21 @@ def test_a_winner_that_diverged_in_a_seed_is_not_named_without_saying_so(make_st
     results = {('mean', 0): [0.9] * 12, ('mean', 1): fragile}
     results |= {('median', count): steady for count in (0, 1)}
     sweep = make_study(results, by='final_accuracy', vary=COUNT, folder=tmp_path / 'sweep')
-    assert text_of(sweep).endswith('; mean diverged in 1 of 12 seeds at 1 Byzantine node.')
+    assert text_of(sweep).startswith('Mean diverged in 1 of 12 seeds at 1 Byzantine node.')
 
 
 def test_a_variant_that_diverges_does_not_retain_its_accuracy(make_study):
     results = {('mean', count): [None] * 5 for count in (0, 1, 2)}
     results |= {('median', 0): STEADY, ('median', 1): STEADY, ('median', 2): PARTLY}
     study = make_study(results, by='final_accuracy', vary=COUNT, compare={'baseline': 0})
-    assert text_of(study).startswith('Mean diverged at every number of Byzantine nodes, while')
+    assert text_of(study).startswith('Mean diverged at every number of Byzantine nodes. At 2')
     assert text_of(study).endswith('Median diverged in 2 of 5 seeds at 2 Byzantine nodes.')
 
 
 def test_divergence_inside_a_sweep_is_mentioned(make_study):
     results = {('', 0): STEADY, ('', 1): [None] * 5, ('', 2): [0.1] * 5}
     text = text_of(make_study(results, by='final_accuracy', vary=COUNT))
-    assert text.startswith('Training diverged at 1 Byzantine node, while final accuracy fell')
+    assert text.startswith('Training diverged at 1 Byzantine node. Final accuracy fell')
 
 
 def test_a_heat_map_labels_a_partly_diverged_cell(make_study):
@@ -99,7 +99,7 @@ def test_the_worst_attack_may_be_one_that_makes_training_diverge(make_study):
     options = {'vary': 'adversary.workers.attack', 'compare': {'by': 'worst_accuracy'}}
     study = make_study(results, by='final_accuracy', **options)
     assert answers(study).rows[0].cells[0].text == 'diverged'
-    assert text_of(study).startswith('Mean diverged under an attack, while median learned')
+    assert text_of(study).startswith('Mean diverged under an attack. Accuracy under the worst')
 
 
 @pytest.mark.parametrize('options', [{}, {'compare': {'baseline': 'median'}}])

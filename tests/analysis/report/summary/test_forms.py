@@ -39,7 +39,7 @@ def run(tmp_path):
 )
 def test_variants_are_compared_under_a_swept_rule(run, change):
     results = run(variants={'plain': {}, 'other': change}, vary={RULE: ['median', 'trimmed_mean']})
-    assert results.headline.startswith('With median and trimmed_mean, final accuracy was')
+    assert 'With median and trimmed_mean, final accuracy was' in results.headline
     for name, rows in results.totals().groupby('variant', observed=True):
         assert '{:.3f} and {:.3f} for {}'.format(*rows['test_accuracy'], name) in results.headline
 
@@ -63,8 +63,8 @@ def test_the_csv_files_keep_a_swept_rule_as_their_rows(run, tmp_path, attacks):
 def test_a_sweep_gives_all_of_three_variants_in_natural_units(make_study):
     results = sweep((2, 128), ring=(0.0082, 0.0413), tree=(0.016, 0.113), master=(0.017, 2.03))
     assert text_of(make_study(results, vary=WORKERS)).endswith(
-        'from 8.2 ms to 41.3 ms with ring, from 16 ms to 113 ms with tree and from 17 ms to 2.03 s '
-        'with master; ring led throughout.'
+        '8.2 ms and 41.3 ms with ring, 16 ms and 113 ms with tree, '
+        'and 17 ms and 2.03 s with master.'
     )
 
 
@@ -84,22 +84,23 @@ def test_many_conditions_without_an_order_give_their_extremes(make_study):
     results = sweep(('a', 'b', 'c', 'd'), heft=(2, 1, 4, 3), hash=(6, 8, 5, 7))
     text = text_of(make_study(results, by='makespan', vary='training.placement.scheduler'))
     assert text == (
+        'Heft led under all conditions. '
         'Makespan was between 1 s with b and 4 s with c for heft, and between 5 s with c and 8 s '
-        'with b for hash; heft led throughout.'
+        'with b for hash.'
     )
 
 
 @pytest.mark.parametrize(
-    ('last', 'ending'),
+    ('last', 'fact'),
     [
         (9, 'gap to the baseline was with b: 2 s for smart, versus 4 s for fifo.'),
-        (None, 'fifo missed the target with d.'),
+        (None, 'Fifo missed the target with d.'),
     ],
 )
-def test_similar_ranges_do_not_hide_a_gap_to_the_baseline(make_study, last, ending):
+def test_similar_ranges_do_not_hide_a_gap_to_the_baseline(make_study, last, fact):
     results = sweep(('a', 'b', 'c', 'd'), smart=(1, 2, 5, 9), fifo=(1, 4, 6, last))
     study = make_study(results, vary=RULE, compare={'by': 'time_to_target', 'baseline': 'fifo'})
-    assert text_of(study).endswith(ending)
+    assert fact in text_of(study)
 
 
 def test_the_gap_to_a_baseline_without_the_swept_key_names_its_condition(run):
@@ -126,10 +127,11 @@ def test_the_best_and_the_worst_do_not_depend_on_which_end_is_harder(make_study,
 
 
 def test_a_sweep_claims_no_lead_and_no_direction_without_a_test(make_study):
-    results = {('ring', 2): [1], ('ring', 8): [2], ('tree', 2): [5], ('tree', 8): [9]}
-    study = make_study(results, vary=WORKERS)
-    assert text_of(study).endswith('went from 1 s to 2 s with ring and from 5 s to 9 s with tree.')
-    assert 'A significance test needs 5' in brief(study).table.note
+    results = {(name, n): [n * len(name)] for name in ('bus', 'tree') for n in (1, 2, 3)}
+    assert text_of(make_study(results, vary=WORKERS)) == (
+        'No winner is named, because significance was not tested (needs 5 seeds). From 1 worker to '
+        '3, time to 90 % accuracy went from 3 s to 9 s with bus and from 4 s to 12 s with tree.'
+    )
 
 
 def test_a_minimum_that_ties_with_its_neighbor_is_not_called_a_lead(make_study):
@@ -143,14 +145,14 @@ def test_only_the_most_frequent_winners_are_named(make_study):
     winners = 'abbccdd'
     results = {(v, n): [1 + (v != best)] for v in 'abcd' for n, best in enumerate(winners, 1)}
     [answer] = brief(make_study(results, vary=WORKERS, drawn=False)).headline
-    assert 'b led at 2 and 3, c at 4 and 5, d at 6 and 7, and others' in answer.striptags()
+    assert 'b led at 2 and 3 workers, c at 4 and 5, d at 6 and 7, and others' in answer.striptags()
 
 
 @pytest.mark.parametrize(
     ('cells', 'by', 'clause'),
     [
         ('abc', 'final_accuracy', 'was 0.990 for a, 0.020 (accuracy 0.850) for b and 0.500 for c.'),
-        ('abc', 'attack_success_rate', 'clean accuracy was 0.850 for b and 0.900 for c.'),
+        ('abc', 'attack_success_rate', 'Clean accuracy was 0.850 for b and 0.900 for c.'),
         ([('', 1), ('', 2), ('', 3)], 'final_accuracy', '0.990 at 1, 0.020 at 2 and 0.500 at 3.'),
     ],
 )

@@ -11,7 +11,8 @@ import bosphorus
 from analysis.reading.load import load
 from analysis.report.render.page import brief
 from analysis.report.study import Study
-from analysis.report.summary.headline import answer_of, headline
+from analysis.report.summary.headline import answer_of
+from analysis.report.summary.sentence import render
 from analysis.report.tables.results import answers
 from analysis.values.totals import totals
 from tests.analysis.report.sentences import text_of
@@ -37,8 +38,8 @@ def sweep(values, **lines):
 
 
 def named(study):
-    """Return the variants that the headline names, in order."""
-    return re.findall('<b>(.*?)</b>', ' '.join(headline(study)).lower())
+    """Return the variants whose values the headline gives, in order."""
+    return re.findall('<b>(.*?)</b>', render(answer_of(study).result).lower())
 
 
 def claims(study):
@@ -70,9 +71,9 @@ def test_the_winner_comes_with_the_runner_up(make_study):
 @pytest.mark.parametrize(
     ('results', 'remark'),
     [
-        ({'ring': FIVE, 'tree': times(1.1, LUCK)}, 'the difference is not significant'),
+        ({'ring': FIVE, 'tree': times(1.1, LUCK)}, 'The difference is not significant'),
         ({'ring': FIVE, 'tree': [1.0, None, 1.0, 1.0, 1.0]}, 'missed the target in 1 of 5'),
-        ({'ring': [1.0, 1.1], 'tree': [2.0, 2.1]}, 'significance was not tested'),
+        ({'ring': [1.0, 1.1], 'tree': [2.0, 2.1]}, 'Significance was not tested'),
         ({'ring': FIVE, 'tree': FIVE}, 'the same'),
         ({'ring': [2.0] * 30, 'tree': [*FIVE * 5, *[1.0] * 4, 40.0]}, 'paired test'),
     ],
@@ -106,7 +107,7 @@ def test_a_sweep_has_no_winner_where_a_run_was_stopped_early(make_study):
     results = sweep((2, 4), ring=(None, 0.1), tree=(1, 0.2))
     study = make_study(results, vary=WORKERS, stopped=0.5)
     assert claims(study) == {('ring', 'tree')}
-    assert 'ring led clearly only at 4' in text_of(study)
+    assert 'Ring led clearly only at 4' in text_of(study)
     assert 'missed the target at 2 workers' in text_of(study)
 
 
@@ -125,7 +126,7 @@ def test_too_few_seeds_do_not_rank_a_run_that_was_stopped_early(make_study, resu
 def test_a_rare_miss_does_not_give_the_slower_variant_the_better_mean(make_study):
     results = {'ring': FIVE * 2, 'tree': [*times(0.1, FIVE * 2)[1:], None]}
     text = text_of(make_study(results, stopped=0.2))
-    assert '(1 of 10 seeds missed the target) for tree; the latter did better in most seeds' in text
+    assert '(1 of 10 seeds missed the target) for tree. The latter did better in most seeds' in text
 
 
 @pytest.mark.parametrize(('stopped', 'is_open'), [(0.5, True), (5.0, False)])
@@ -134,7 +135,8 @@ def test_the_minimum_of_a_sweep_is_in_doubt_if_a_run_was_stopped_early(
 ):
     results = sweep((2, 4, 8, 16), **{'': (2, 1, 3, None)})
     study = make_study(results, vary=WORKERS, stopped=stopped)
-    assert '(minimum: 1 s at 4); training missed the target at 16 workers.' in text_of(study)
+    assert text_of(study).startswith('Training missed the target at 16 workers. ')
+    assert '(minimum: 1 s at 4).' in text_of(study)
     assert ('might still be ahead' in text_of(study)) == is_open
 
 
@@ -166,7 +168,26 @@ def test_a_difference_from_the_baseline_is_marked_if_it_may_be_luck(make_study):
     results = {'base': FIVE, 'lucky': times(0.9, LUCK), 'slow': times(2)}
     study = make_study(results, compare={'by': 'time_to_target', 'baseline': 'base'})
     assert claims(study) == {('base', 'slow')}
-    assert 'lucky (not significant)' in text_of(study)
+    assert text_of(study).endswith('. Lucky does not differ significantly from base.')
+
+
+def test_two_differences_that_may_be_luck_share_a_sentence(make_study):
+    results = {'base': FIVE, 'lucky': times(0.9, LUCK), 'unlucky': times(1.1, LUCK)}
+    study = make_study(results, compare={'by': 'time_to_target', 'baseline': 'base'})
+    assert text_of(study).endswith('1 s with base. Neither differs significantly from base.')
+
+
+@pytest.mark.parametrize('baseline', [{}, {'baseline': 'ring'}])
+def test_a_sweep_shows_its_ties_without_unfolding(make_study, baseline):
+    results = sweep((2, 8), ring=(1, 1), star=(5, 5))
+    results |= {('tree', count): times(1.1, LUCK) for count in (2, 8)}
+    study = make_study(results, vary=WORKERS, compare={'by': 'time_to_target', **baseline})
+    assert text_of(study).startswith(
+        'No single variant is significantly ahead at either number of workers. At 2 and 8 workers'
+    )
+    details = {row.name: [cell.detail for cell in row.cells] for row in brief(study).table.rows}
+    assert details == {'ring': ['', ''], 'star': ['', ''], 'tree': ['tie', 'tie']}
+    assert brief(study).text().count('(tie)') == 2
 
 
 def test_a_sweep_against_a_baseline_gives_both_lines(make_study):
@@ -179,19 +200,19 @@ def test_a_sweep_against_a_baseline_gives_both_lines(make_study):
 def test_only_a_significant_change_of_sign_overtakes_the_baseline(make_study, last, is_overtaken):
     results = sweep((2, 4, 8), ring=(1, 1, 1), tree=(3, 2, 1)) | {('tree', 8): last}
     study = make_study(results, vary=WORKERS, compare={'by': 'time_to_target', 'baseline': 'ring'})
-    assert ('ring led at 2 and 4, and tree at 8.' in text_of(study)) == is_overtaken
+    assert ('Ring led at 2 and 4 workers, and tree at 8.' in text_of(study)) == is_overtaken
 
 
 def test_a_sweep_names_each_winner_only_where_it_won(make_study):
     results = sweep((1, 2, 3, 4, 5), ring=(1, 1, 1, 2, 9), tree=(2, 2, 2, 2, 1))
     text = text_of(make_study(results, vary=WORKERS))
-    assert text.endswith('; ring led at 1 to 3, and tree at 5.')
+    assert text.startswith('Ring led at 1 to 3 workers, and tree at 5.')
 
 
 def test_each_categorical_condition_has_its_winner(make_study):
     results = sweep(('wide', 'thin'), heft=(1, 2), hash=(3, 1))
     study = make_study(results, by='makespan', vary='training.placement.graph')
-    assert 'heft led with the wide graph, and hash with the thin graph' in text_of(study)
+    assert 'Heft led with the wide graph, and hash with the thin graph' in text_of(study)
 
 
 @pytest.mark.parametrize(('tree', 'has_tie'), [(times(1.1, LUCK), True), (times(2), False)])
@@ -202,9 +223,8 @@ def test_conditions_without_a_winner_are_mentioned(make_study, tree, has_tie):
 
 def test_a_lead_has_no_size_if_the_rival_missed_the_target(make_study):
     text = text_of(make_study(sweep((2, 8), ring=(1, 1), tree=(1.1, None)), vary=WORKERS))
-    assert (
-        'at 2 workers with tree; ring led throughout; tree missed the target at 8 workers' in text
-    )
+    assert text.startswith('Tree missed the target at 8 workers. Ring led at every number of')
+    assert text.endswith('1.1 s at 2 workers with tree.')
 
 
 def test_a_close_lead_has_the_size_of_the_paired_test(make_study):
@@ -235,7 +255,7 @@ def test_a_baseline_value_gives_the_best_and_the_worst_change(make_study):
     results = sweep((2, 8), bus=(1, 2.5), mesh=(1, 2), ring=(1, 3), star=(1, 4), tree=(2, 1))
     study = make_study(results, vary=WORKERS, compare={'by': 'time_to_target', 'baseline': 2})
     assert named(study) == ['tree', 'star']
-    assert re.search('fell from 2 s to 1 s.* rose from 1 s to 4 s', text_of(study))
+    assert '2 s and 1 s with tree, and 1 s and 4 s with star' in text_of(study)
 
 
 def test_a_baseline_value_gives_the_worst_result_of_many(make_study):
@@ -254,7 +274,7 @@ def test_two_rivals_of_a_baseline_are_named(make_study, variants, expected):
 def test_a_miss_does_not_hide_that_the_baseline_was_overtaken(make_study):
     results = sweep((2, 8), ring=(1, 1), tree=(3, 0.5), star=(None, None))
     study = make_study(results, vary=WORKERS, compare={'by': 'time_to_target', 'baseline': 'ring'})
-    assert 'ring led at 2, and tree at 8; star missed' in text_of(study)
+    assert re.match('Star missed .* Ring led at 2 workers, and tree at 8', text_of(study))
 
 
 @pytest.mark.parametrize(('stopped', 'ending'), [(2.0, ', but was stopped after 2 s.'), (4.0, '.')])
@@ -309,9 +329,8 @@ def test_the_most_and_the_least_robust_are_those_at_the_end_of_the_sweep(make_st
     lines = {'mean': (0.9, 0.2, 0.1), 'krum': (0.9, 0.5, 0.4), 'median': (0.9, 0.89, 0.3)}
     results = sweep((0, 1, 2), **lines, bulyan=(0.4, 0.38, 0.36))
     study = make_study(results, by='final_accuracy', vary=BYZANTINE, compare={'baseline': 0})
-    assert named(study)[:2] == ['krum', 'mean']
-    assert '; median and bulyan reached only' in text_of(study)  # no extremes, but far behind
-    assert text_of(study).startswith('From 0 Byzantine nodes to 2, final accuracy fell')
+    assert named(study) == ['krum', 'bulyan', 'median', 'mean']
+    assert '. From 0 Byzantine nodes to 2, final accuracy fell' in text_of(study)
 
 
 @pytest.mark.parametrize(
@@ -320,7 +339,7 @@ def test_the_most_and_the_least_robust_are_those_at_the_end_of_the_sweep(make_st
         ((2, 1, 3), r'went from 2 s at 2 workers to 3 s at 8 \(minimum: 1 s at 4\)'),
         ((1, 9, 3), r'went from 1 s at 2 workers to 3 s at 8 \(maximum: 9 s at 4\)'),
         ((1, 1, 1), '1 s at every number of workers'),
-        ((1, 2, None), '2 s at 4.* missed the target at 8 workers'),
+        ((1, 2, None), 'missed the target at 8 workers.* 2 s at 4'),
         ((None, None, None), '^Training never reached 90 % accuracy.$'),
     ],
 )
@@ -371,7 +390,7 @@ def test_a_swept_value_is_named_with_its_noun_or_key(make_study, key, phrase):
 def test_the_largest_gain_over_the_baseline_is_not_hidden_by_a_larger_loss(make_study):
     figures = sweep([2, 4], base=[10, 10], good=[9, 6], bad=[50, 40])
     study = make_study(figures, vary=WORKERS, compare={'by': 'time_to_target', 'baseline': 'base'})
-    assert '6 s with good, stayed at 10 s with base and fell from 50 s' in text_of(study)
+    assert '6 s with good, 10 s and 10 s with base, and 50 s' in text_of(study)
     assert '0.60' in table_row(study, 'good')
 
 
@@ -387,7 +406,7 @@ def test_a_tie_has_its_confidence_interval_in_the_table(make_study):
     study = make_study({'ring': first, 'tree': second}, by='final_accuracy')
     ends = re.search(r'−([\d.]+) to \+?([\d.]+)', table_row(study, 'tree')).groups()
     assert [*map(float, ends)] == pytest.approx([interval.high, -interval.low], abs=0.001)
-    assert text_of(study).endswith('0.908 for tree; the difference is not significant.')
+    assert text_of(study).endswith('0.908 for tree. The difference is not significant.')
 
 
 @pytest.mark.parametrize(('line', 'verb'), [((3, 2, 1), 'fell'), ((1, 2, 3), 'rose')])
@@ -411,7 +430,7 @@ def test_a_variant_that_ties_with_the_best_is_not_last(make_study):
     results = {'ring': FIVE, 'star': times(1.05, LUCK), 'tree': times(1.1, LUCK)}
     text = text_of(make_study(results))
     assert 'last' not in text
-    assert '1.1 s for tree; none is significantly ahead' in text
+    assert '1.1 s for tree. None of them is significantly ahead' in text
 
 
 @pytest.mark.parametrize('baseline', [{}, {'baseline': 'ring'}])
@@ -433,13 +452,13 @@ def test_the_factor_that_has_the_baseline_is_compared(make_study, baseline, heft
     results = sweep(('fifo', 'most_successors'), heft=heft, single=single)
     compare = {'by': 'makespan', 'baseline': baseline}
     study = make_study(results, by='makespan', vary='training.placement.scheduler', compare=compare)
-    assert text_of(study).startswith(opening)
+    assert f'. {opening}' in text_of(study)
 
 
 def test_conditions_that_differ_by_luck_are_not_a_trend(make_study):
     by_workers = {2: FIVE, 8: times(1.2, LUCK)}
     results = {(name, n): by_workers[n] for name in ('ring', 'tree') for n in by_workers}
-    assert 'went from 1 s to 1.2 s with ring and tree.' in text_of(
+    assert 'was 1 s and 1.2 s with both ring and tree.' in text_of(
         make_study(results, vary=WORKERS)
     )
 
@@ -447,12 +466,12 @@ def test_conditions_that_differ_by_luck_are_not_a_trend(make_study):
 def test_the_runner_up_is_named_although_only_the_last_depends_on_the_seed(make_study):
     study = make_study({'ring': [1, 1], 'star': [2, 2], 'tree': [3, 3.1]}, drawn=['tree'])
     assert named(study) == ['ring', 'star']
-    assert 'significance was not tested' in text_of(study)
+    assert 'Significance was not tested' in text_of(study)
 
 
 def test_leaders_that_tie_are_named_together(make_study):
     study = make_study({'ring': FIVE, 'tree': times(1.1, LUCK), 'star': times(5)})
     assert text_of(study) == (
-        'Ring and tree reached 90 % accuracy first: 1 s and 1.1 s; '
-        'the difference is not significant.'
+        'Ring and tree reached 90 % accuracy first: 1 s and 1.1 s. '
+        'The difference is not significant.'
     )

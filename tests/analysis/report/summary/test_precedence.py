@@ -72,13 +72,13 @@ def expected_answer(table):
         is_at_chance = cell.value and 0 < cell.value.mean < 0.13
         if cell.text in ('stalled', 'diverged') or is_at_chance:
             verb = 'ended at chance' if is_at_chance else cell.text
-            return f'^{name} {verb} at {COUNTS[column]} byzantine nodes, while .* learned', {*rows}
+            return f'^{name} {verb} at {COUNTS[column]} byzantine nodes. there, ', {*rows}
     last = {name: cells[-1].value.mean for name, cells in rows.items()}
     first, final = (
         next(name for name, cells in rows.items() if cells[column].best) for column in (0, -1)
     )
-    leads = 'throughout' if first == final else f'at 0 and 2, and {final} at 4'
-    return f'^from 0 .* fell from .*; {first} led {leads}', {first, final, min(last, key=last.get)}
+    leads = 'at every' if first == final else f'at 0 and 2 byzantine nodes, and {final} at 4'
+    return f'^{first} led {leads}.* from 0 .* fell from', {first, final, min(last, key=last.get)}
 
 
 @pytest.mark.parametrize('failure', ['', *VERBS])
@@ -89,7 +89,7 @@ def test_the_answer_states_the_largest_effect_in_the_table(write, failure, colla
     study = write(generate(rng, failure, collapses=collapses, crosses=crosses))
     table, [sentence] = brief(study).table, headline(study)
     pattern, names = expected_answer(table)
-    planted = VERBS.get(failure) or ('0 and 2' if crosses else 'throughout')
+    planted = VERBS.get(failure) or ('0 and 2' if crosses else 'at every')
     assert planted in pattern
     assert re.search(pattern, text_of(study).lower())
     assert set(re.findall('<b>(.*?)</b>', sentence.lower())) >= names
@@ -103,17 +103,18 @@ def sweep(**lines):
 def test_a_collapse_says_how_far_each_variant_reached_the_target(write):
     study = write(sweep(krum=(0.92, 0.85, 0.4), median=(0.95, 0.91, 0.5)), target=0.9)
     assert text_of(study) == (
+        'Median led at every number of Byzantine nodes. '
         'From 0 Byzantine nodes to 4, final accuracy fell from 0.950 to 0.500 with median and from '
-        '0.920 to 0.400 with krum; median led throughout; '
-        'median reached 90 % accuracy up to 2 Byzantine nodes, and krum up to 0.'
+        '0.920 to 0.400 with krum. '
+        'Median reached 90 % accuracy up to 2 Byzantine nodes, and krum up to 0.'
     )
 
 
 def test_a_failed_baseline_leaves_room_for_the_limits_of_the_others(write):
     lines = sweep(mean=(0.95, 'chance', 'chance'), median=(0.95, 0.91, 0.5))
     assert text_of(write(lines, target=0.9)).startswith(
-        'Mean ended at chance at 2 and 4 Byzantine nodes, while median reached 90 % accuracy up '
-        'to 2 Byzantine nodes.'
+        'Mean ended at chance at 2 and 4 Byzantine nodes. At 4 Byzantine nodes, median reached an '
+        'accuracy of 0.500. Median reached 90 % accuracy up to 2 Byzantine nodes, and mean up to 0.'
     )
 
 
@@ -130,13 +131,49 @@ def test_a_mean_at_chance_does_not_hide_a_seed_that_learned(
 ):
     for run in make_study({'mean': accuracies, 'krum': seeds(0.9)}, by='final_accuracy').runs:
         note(run.folder, commonest=CHANCE)
-    assert text_of(Study.of(load(tmp_path / 'runs'))).startswith(f'Mean {outcome}, while krum')
+    assert text_of(Study.of(load(tmp_path / 'runs'))).startswith(f'Mean {outcome}. Krum')
 
 
 def test_a_condition_under_which_all_variants_stall_is_named(write):
     study = write(sweep(krum=(0.9, 0.9, 'stall'), median=(0.95, 0.92, 'stall')))
     assert text_of(study) == (
-        'Every variant stalled at 4 Byzantine nodes, while final accuracy was 0.950 and 0.900 at 0.'
+        'Every variant stalled at 4 Byzantine nodes. '
+        'At 2 Byzantine nodes, final accuracy was 0.920 for median and 0.900 for krum.'
+    )
+
+
+@pytest.mark.parametrize('failure', ['divergence', 'chance'])
+def test_the_values_of_a_sweep_end_before_all_variants_fail(write, failure):
+    assert text_of(write(sweep(krum=(0.9, 0.7, failure), median=(0.9, 0.8, failure)))) == (
+        f'Every variant {VERBS[failure]} at 4 Byzantine nodes. '
+        'Median led clearly only at 2 Byzantine nodes. From 0 Byzantine nodes to 2, final accuracy '
+        'fell from 0.900 to 0.800 with median and from 0.900 to 0.700 with krum.'
+    )
+
+
+@pytest.mark.parametrize('is_sweep', [False, True])
+@pytest.mark.parametrize(
+    ('krum', 'mean', 'opening'),
+    [
+        ('chance', 'chance', 'Every variant ended at chance'),
+        ('divergence', 'divergence', 'Every variant diverged'),
+        ('stall', 'divergence', 'Krum stalled[^.]* and mean diverged'),
+        ('divergence', 'chance', 'Krum diverged[^.]* and mean ended at chance'),
+    ],
+)
+def test_failures_come_first_and_nothing_wins_if_all_fail(write, krum, mean, opening, is_sweep):
+    means = sweep(krum=[krum] * 3, mean=[mean] * 3) if is_sweep else {'krum': krum, 'mean': mean}
+    [answer] = headline(write(means))
+    assert re.match(opening, answer.striptags())
+    assert not re.search(' led |highest', answer)
+
+
+def test_a_survivor_does_not_win_by_luck(make_study):
+    results = {(name, n): seeds(0.8) for name in ('krum', 'median', 'mean') for n in (0, 2)}
+    results |= {('mean', 2): [None] * 5, ('krum', 2): [0.9, 0.7, 0.85, 0.75, 0.85]}
+    assert text_of(make_study(results, by='final_accuracy', vary=ATTACKERS)) == (
+        'Mean diverged at 2 Byzantine nodes. There, final accuracy was 0.810 for krum and 0.800 '
+        'for median. The lead is not significant.'
     )
 
 
@@ -148,7 +185,7 @@ def test_a_condition_under_which_all_variants_stall_keeps_its_column(write):
 
 def test_a_survivor_that_failed_elsewhere_learned_only_under_its_condition(write):
     lines = sweep(mean=(0.9, 'divergence', 'divergence'), median=(0.9, 0.8, 'chance'))
-    assert 'while median learned at 2: final accuracy was 0.800.' in text_of(write(lines))
+    assert 'At 2 Byzantine nodes, median reached an accuracy of 0.800.' in text_of(write(lines))
 
 
 def test_equal_results_and_results_at_chance_are_not_the_best(write):
@@ -160,7 +197,7 @@ def test_equal_results_and_results_at_chance_are_not_the_best(write):
 
 def test_equal_results_beside_a_failure_are_given_once(write):
     study = write(sweep(krum=(0.9, 0.8, 'stall'), median=(0.9, 0.8, 'stall')))
-    assert text_of(study).endswith('while final accuracy was 0.900 at 0.')
+    assert text_of(study).endswith('krum and median reached an accuracy of 0.800.')
 
 
 def test_a_variant_that_was_stopped_at_chance_is_not_undecided(make_study):
@@ -175,7 +212,7 @@ def test_a_variant_that_was_stopped_at_chance_is_not_undecided(make_study):
 def test_the_survivors_of_a_single_condition_are_still_ranked(write):
     study = write({'ring': 'stall', 'mean': 'divergence', 'krum': 0.8, 'median': 0.9})
     assert text_of(study) == (
-        'Ring stalled and mean diverged, while median had the highest final accuracy: 0.900, '
+        'Ring stalled and mean diverged. Median had the highest final accuracy: 0.900, '
         'versus 0.800 for krum.'
     )
     assert [row.cells[0].text for row in brief(study).table.rows][2:] == ['diverged', 'stalled']
@@ -190,7 +227,7 @@ def test_a_run_that_failed_for_another_reason_did_not_stall(write):
 
 def test_a_crossing_follows_the_change_from_a_baseline_value(write):
     study = write(sweep(krum=(0.9, 0.9, 0.9), median=(0.95, 0.95, 0.85)), compare={'baseline': 0})
-    assert text_of(study).endswith('; median led at 0 and 2, and krum at 4.')
+    assert text_of(study).startswith('Median led at 0 and 2 Byzantine nodes, and krum at 4.')
 
 
 @pytest.mark.parametrize(('count', 'shown'), [(1, ('0.9113', '0.9111')), (5, ('0.9133', '0.9131'))])
@@ -222,6 +259,7 @@ def test_a_tie_at_every_value_gives_the_trend(make_study):
     results = {('krum', n): seeds(0.9 - 0.02 * n) for n in COUNTS}
     results |= {('median', n): [0.9 - 0.02 * n + noise for noise in luck] for n in COUNTS}
     assert text_of(make_study(results, by='final_accuracy', vary=ATTACKERS)) == (
+        'No variant is significantly ahead at any number of Byzantine nodes. '
         'From 0 Byzantine nodes to 4, final accuracy fell from 0.901 to 0.821 with median and from '
         '0.900 to 0.820 with krum.'
     )
@@ -243,9 +281,7 @@ def test_a_sentence_has_the_unit_of_the_table(make_study):
     assert text_of(study).endswith('first: 0.494 h, versus 6.92 h for slow.')
 
 
-def test_long_names_leave_room_for_one_failure_and_one_survivor(write):
+def test_long_names_hide_no_failure_and_no_survivor(write):
     names = [f'a variant with a long name {k}' for k in range(6)]
     lines = {name: (0.9, 0.9, 'chance' if k < 3 else 0.1 * k + 0.2) for k, name in enumerate(names)}
-    assert re.search(
-        'name 0 and 2 others ended at chance .* name 5 learned', text_of(write(sweep(**lines)))
-    )
+    assert re.findall(r'name (\d)', text_of(write(sweep(**lines)))) == [*'012543']

@@ -50,7 +50,7 @@ def test_algorithms_that_stall_are_named_with_the_one_that_learned(simulate):
         'gossip': {'training': {'gossip': {'protocol': 'pairwise'}}},
     }
     study = simulate({'faults': {'device_down': outage}}, variants=variants, stop={'rounds': 15})
-    assert text_of(study).startswith('Server and ring stalled, while gossip learned: ')
+    assert text_of(study).startswith('Server and ring stalled. Gossip reached ')
     on_server, on_ring = (run.manifest['error'] for run in study.stalled)
     assert max(len(on_server), len(on_ring)) < 500  # five lines of a terminal
     assert 'Set a timeout' in on_server
@@ -72,7 +72,9 @@ def test_a_sweep_of_attackers_gives_the_tolerated_number(simulate):
         run.vary['adversary.workers.count'] for run in study.runs if run.summary['time_to_target']
     }
     assert reached == {0, 2}
-    assert re.match('From 0 Byzantine nodes to 2, .* missed the target at 7 Byz', text_of(study))
+    assert re.match(
+        '[^.]* missed the target at 7 Byz.* From 0 Byzantine nodes to 2', text_of(study)
+    )
     assert 'final test accuracy' in brief(study).table.below
 
 
@@ -93,7 +95,7 @@ def test_variants_that_cross_rules_with_attacks_are_compared_as_with_vary(simula
         compare={'by': 'final_accuracy'},
         **common,
     )
-    assert text_of(study).startswith('Mean ended at chance with the ipm attack, while median')
+    assert text_of(study).startswith('Mean ended at chance with the ipm attack. There, median')
     assert brief(study).text() == brief(swept).text()
 
     report = content(study)
@@ -117,8 +119,8 @@ def test_variants_that_learn_identically_are_compared_by_time_in_a_sweep(simulat
         vary={'cluster.topology.star.workers': [8, 16]},
     )
     # 2 (n - 1) steps of the ring against 2 log n of the tree; no rounds of different size meet.
-    ending = 'with ring; tree led throughout.'
-    assert re.fullmatch(f'From 8 workers to 16, time per round rose .* {ending}', text_of(study))
+    opening = 'Tree led at every number of workers. At 8 and 16 workers, time per round was'
+    assert re.fullmatch(f'{opening} .* with ring.', text_of(study))
 
 
 @pytest.mark.parametrize(('algorithm', 'has_caveat'), [('ring', True), ('direct', False)])
@@ -175,7 +177,7 @@ def test_crossed_variants_keep_their_names_if_the_baseline_is_a_varied_value(sim
         compare=BY_ROUND | {'baseline': 1},
     )
     assert set(study.design.variants) == set(variants)
-    assert text_of(study).startswith('From a slowdown factor of 1 to 8')
+    assert 'At a slowdown factor of 1 and 8' in text_of(study)
 
 
 def test_identical_learners_are_compared_by_time_within_a_sweep(simulate):

@@ -85,7 +85,7 @@ def test_a_condition_is_not_offered_as_the_cheaper_choice(simulate):
         vary={'cluster.link.latency': ['1 ms', '10 ms']},
         compare={'by': 'final_accuracy', 'baseline': '1 ms'},
     )
-    assert 'stayed at' in text_of(study)
+    assert re.search(r'was (\S+) and \1 with', text_of(study))
     assert 'cheaper' not in text_of(study)
 
 
@@ -140,7 +140,7 @@ def test_a_grid_has_one_unit_and_names_the_region_of_each_winner(simulate):
         variants={'ring': {}, 'server': SERVER}, vary=vary, compare={'by': 'time_per_round'}
     )
     region = 'with bandwidth 1 Mb/s or 100 Mb/s, and latency 10 us'
-    assert f'ring led {region}, and server with' in text_of(study)
+    assert f'Ring led {region}, and server with' in text_of(study)
     table = brief(study).table
     assert [cell.text.split()[-1] for row in table.rows for cell in row.cells] == ['ms'] * 18
     assert len(re.findall(r'\* \d', brief(study).text())) == 9

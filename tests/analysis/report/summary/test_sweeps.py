@@ -36,7 +36,8 @@ def test_the_default_is_the_change_from_the_first_value_and_the_leader(make_stud
         'rose from 1 s to 3 s with ring, from 2 s to 5 s with star and from 3 s to 9 s with tree.'
     )
     default = text_of(make_study(results, vary=WORKERS))
-    assert default == f'{explicit[:-1]}; ring led throughout.'
+    assert default == explicit
+    assert default.startswith('Ring led at every number of workers. ')
 
 
 def test_the_ends_of_a_sweep_do_not_hide_an_optimum(make_study):
@@ -78,12 +79,12 @@ def test_no_answer_omits_a_variant_that_loses_most_of_its_accuracy(make_study, v
 def test_a_loss_is_named_whatever_the_rivals_do(make_study, lines, by):
     results, key = sweep(('alie', 'mimic'), **lines), 'adversary.workers.attack'
     text = text_of(make_study(results, by='final_accuracy', vary=key, compare={'by': by}))
-    assert re.search('krum reached only 0.300|0.300 (for|with) krum', text)
+    assert re.search('Krum reached only 0.300|0.300 (for|with) krum', text)
 
 
 def test_a_loss_is_named_without_a_sweep(make_study):
     study = make_study({'median': [0.9], 'mean': [0.8], 'krum': [0.3]}, by='final_accuracy')
-    assert 'krum reached only 0.300' in text_of(study)
+    assert 'Krum reached only 0.300' in text_of(study)
 
 
 def test_a_sweep_of_speed_gives_a_loss_of_accuracy(tmp_path):
@@ -116,7 +117,7 @@ def test_an_optimum_gets_a_caveat_on_its_runner_up_and_a_trend_does_not(make_stu
 def test_a_grid_credits_the_servers_if_workers_alone_do_not_help(tmp_path, order):
     vary = dict([(WORKERS, [2, 8]), (SERVERS, [1, 4])][::order])
     screen = screen_of(SERVER_BOUND | {'vary': vary}, tmp_path)
-    assert screen.startswith('From 2 workers to 8' if order == 1 else 'From 1 server to 4')
+    assert screen.startswith('At 2 and 8 workers' if order == 1 else 'At 1 and 4 servers')
     assert re.search("Why: .* because of the bandwidth of the server's link", screen)
     assert 'times the samples' not in screen
 
