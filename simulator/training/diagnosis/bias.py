@@ -109,8 +109,10 @@ def feedback_bias(settings: Settings, learning: Learning, *, decays_late: bool) 
         )
 
 
-def rejection_bias(counters: Counters, learning: Learning) -> Iterator[str]:
+def rejection_bias(counters: Counters, learning: Learning, *, is_gossip: bool) -> Iterator[str]:
     """Yield a warning if a rule often rejected non-IID updates because no attacker took part."""
+    if is_gossip:  # a peer hears only its neighbors, and `selection_bias` judges its rule
+        return
     fraction = counters.needless_rejections / max(1, counters.selections)
     if fraction > MAX_NEEDLESS_REJECTIONS and is_heterogeneous(learning.data, learning.shards):
         yield Diagnostic(

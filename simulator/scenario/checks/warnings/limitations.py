@@ -227,7 +227,7 @@ def _unattacked_statistics(scenario: Scenario, learning: LearningSetup) -> Itera
             f'The attack {names[0]} does not alter the running statistics of batch normalization, '
             'so the run understates what the adversary could do. To attack everything that is '
             'sent, use a model without batch normalization.',
-            'ineffective_attack',
+            'assumption_violated',
         )
 
 

@@ -49,7 +49,7 @@ class StateTransfer:
                 'A worker that returned from a crash copied the state of a Byzantine worker. '
                 'Attacks do not alter such a transfer, so the run understates what the adversary '
                 'could do.',
-                kind='ineffective_attack',
+                kind='assumption_violated',
             )
         pending = self._roster.receiving_state
         round_ = None if snapshot is None else snapshot.round

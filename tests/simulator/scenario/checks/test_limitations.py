@@ -119,13 +119,13 @@ CASES = {
     'attack on a model with running statistics': (
         attacked(scenario(model=NORMALIZED), 'sign_flip'),
         attacked(scenario(model=NORMALIZED), 'label_flip'),
-        'ineffective_attack',
+        'assumption_violated',
         'does not alter the running statistics',
     ),
     'running statistics without attackers': (
         attacked(scenario(model=NORMALIZED), 'sign_flip'),
         scenario(model=NORMALIZED) | {'adversary': {'workers': {'count': 0, 'attack': 'zero'}}},
-        'ineffective_attack',
+        'assumption_violated',
         'does not alter the running statistics',
     ),
     'plan without Adam': (planned('sgd'), planned('adamw'), 'approximate_costs', 'sgd keeps 0'),
@@ -266,7 +266,7 @@ RUN_CASES = {  # each of the four workers has about 360 samples
     'state from an attacker': (
         returning('sign_flip'),
         returning('label_flip'),
-        'ineffective_attack',
+        'assumption_violated',
     ),
 }
 
