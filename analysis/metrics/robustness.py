@@ -78,11 +78,6 @@ def has_robust_rule(run: Run) -> bool:
     return is_configured or bool(run.manifest.get('robust_rule'))  # a program can pass its own
 
 
-def is_undefended(run: Run) -> bool:
-    """Return whether a run averages all updates, without a filter."""
-    return bool(aggregation(run)) and not has_robust_rule(run) and not _filters_updates(run)
-
-
 def attacked_vectors(run: Run) -> Mapping[str, Mapping[str, str]]:
     """Return the kind of vector that each value attack replaced, by role and attack name.
 

@@ -9,6 +9,7 @@ from functools import cache
 from pathlib import Path
 
 from simulator.host.portability import relative_path
+from simulator.results.attack_controls import FILE as CONTROLS
 from simulator.results.traces import part_paths
 from simulator.results.what_if import stored_state
 
@@ -35,7 +36,11 @@ def code_digest() -> str:
 def input_digest(folders: Sequence[Path], missing: Sequence[str], out: Path) -> str:
     """Return a hash of the runs' state and the analysis code, to detect outdated reports."""
     digest = hashlib.sha256(' '.join([code_digest(), *missing]).encode())
-    for manifest in sorted(file for folder in folders for file in folder.rglob('manifest.json')):
+    manifests = sorted(file for folder in folders for file in folder.rglob('manifest.json'))
+    for home in sorted({manifest.resolve().parent.parent.parent for manifest in manifests}):
+        with suppress(OSError):
+            digest.update((home / CONTROLS).read_bytes())
+    for manifest in manifests:
         name = relative_path(manifest, out.parent)
         digest.update(name.encode() + manifest.read_bytes() + stored_state(manifest.parent))
         for part in part_paths(manifest.parent, 'metrics'):  # they grow while a run is running

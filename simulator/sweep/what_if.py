@@ -84,7 +84,7 @@ class WhatIfPlan:
     ) -> list[Outcome]:
         """Store the indexes and execute the valid jobs. Warn about changes that give no result."""
         self._write_indexes()
-        errors = {job.folder: _validation_error(job) for job in self.jobs if not is_finished(job)}
+        errors = {job.folder: validation_error(job) for job in self.jobs if not is_finished(job)}
         valid = [job for job in self.jobs if not errors.get(job.folder)]
         outcomes = execute(valid) if valid else []
         errors |= {outcome.job.folder: outcome.error or '' for outcome in outcomes}
@@ -105,6 +105,7 @@ class WhatIfPlan:
             write_json(file, index)
 
 
-def _validation_error(job: Job) -> str:
+def validation_error(job: Job) -> str:
+    """Return why a derived run is invalid, or '' if it is valid."""
     with collect_warnings():  # they repeat the original's, or concern the change itself
         return ' '.join(violation.message for violation in check(job.spec.scenario))

@@ -121,7 +121,7 @@ def test_a_weak_attack_is_cleared_only_with_enough_seeds(simulate, seeds):
     text = screen(simulate({'alie': {'z': 0.1}}, variants=variants, seeds=seeds, what_if=True))
     assert 'Slow scores' in text
     assert ('Why: The attack is not the main cause' in text) == (seeds == FIVE)
-    assert ('does not even harm Mean' in text) == (seeds == FIVE)
+    assert 'The attack harms neither the undefended mean nor any variant' in text
 
 
 @pytest.mark.parametrize(

@@ -127,7 +127,8 @@ changed(
     {'cluster.worker_per_node': True},
 )
 changed('no_effect', server(weighted=True), server())
-changed('ineffective_attack', attack('sign_flip') | NORMALIZED, LINEAR, check)
+changed('ineffective_attack', attack(['label_flip', 'gaussian']), attack('gaussian'), check)
+changed('assumption_violated', attack('sign_flip') | NORMALIZED, LINEAR, check)
 changed(
     'ineffective_compression',
     server(compression=[{'top_k': {'k': 99}}]),
@@ -180,6 +181,16 @@ changed(
         'learning.validation': {'fraction': 0.2, 'by': 'loss'},
     },
     {'learning.validation': {'fraction': 0.2, 'by': 'loss', 'keep': 'last'}},
+)
+changed(
+    'earlier_model_kept',
+    {
+        'stop.rounds': 20,
+        'evaluate.every': '2 rounds',
+        'learning.validation': {'fraction': 0.2},
+        'adversary.workers': {'count': 1, 'attack': {'sign_flip': {'factor': 50}}, 'from': '50%'},
+    },
+    {'learning.validation': {'fraction': 0.2, 'keep': 'last'}},
 )
 changed('empty_rounds', slow('0..3') | fedavg(deadline='50 ms'), fedavg(deadline='1 h'))
 changed(

@@ -1,0 +1,105 @@
+"""Check that an attack did harm somewhere, and that the results include that harm."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator, Sequence
+from typing import Final
+
+from analysis.arrangement.attack_controls import ControlPair, Scores
+from analysis.arrangement.controls import NO_ATTACK
+from analysis.metrics.classes import has_backdoor, is_targeted
+from analysis.metrics.robustness import attacking_roles, byzantine
+from analysis.report.study import Study
+from analysis.report.summary.caveats.relevance import ignores_learning
+from analysis.report.summary.outcomes import Comparison
+from analysis.report.summary.sentence import EMPTY, Phrase, as_name, compose, join_few
+from simulator.results.harm import is_worse, main_score
+
+MIN_SUCCESS: Final = 0.5
+# In points of accuracy, or relative for other metrics. Another batch order moves a score by less.
+MIN_HARM: Final = 0.02
+
+
+def attack_did_harm(study: Study, _: Sequence[Comparison]) -> Iterator[Phrase]:
+    """Point out backdoors, or untargeted attacks, of which none works even against the mean."""
+    controls = study.attack_controls
+    if not controls.pairs or controls.is_incomplete or ignores_learning(study):
+        return
+    has_ended = any(role.get('until') for run in study.runs for role in attacking_roles(run))
+    if has_ended or any('last_scores' in run.manifest for run in study.runs):
+        return  # the final scores may omit the harm
+    if backdoors := [pair for pair in controls.pairs if has_backdoor(pair.runs[0])]:
+        yield from _failed_backdoors(study, backdoors)
+    untargeted = [pair for pair in controls.pairs if not is_targeted(pair.runs[0])]
+    if untargeted and not _did_harm(study, untargeted):
+        yield compose(
+            '{} harms neither the undefended mean nor any variant in the first seed, so the '
+            'results say little about robustness; use a stronger attack or more attackers',
+            'untargeted poisoning' if len(untargeted) < len(controls.pairs) else 'the attack',
+        )
+
+
+def _failed_backdoors(study: Study, pairs: Sequence[ControlPair]) -> Iterator[Phrase]:
+    summaries = [pair.attacked for pair in pairs]
+    summaries += [run.summary for run in study.runs if has_backdoor(run)]
+    success = max(summary.get('attack_success_rate') or 0 for summary in summaries)
+    if success < MIN_SUCCESS:
+        yield compose(
+            "the backdoor's success rate is at most {}, even without a defense, so the results say "
+            'little about robustness; use a stronger trigger, more attackers or more rounds',
+            f'{success:.3f}',
+        )
+
+
+def _did_harm(study: Study, pairs: Sequence[ControlPair]) -> bool:
+    """Return whether an untargeted attack may have harmed the mean or a variant.
+
+    A variant that was not run without the attack is compared with the unattacked mean.
+    """
+    compared = [(pair.attacked, pair.clean) for pair in pairs]
+    seed = pairs[0].runs[0].seed
+    for group in study.groups:
+        control = study.controls.find(group, NO_ATTACK)
+        for position, run in enumerate(group.runs):
+            if run.seed != seed or not byzantine(run) or is_targeted(run):
+                continue
+            if control:
+                compared.append((run.summary, control.runs[position].summary))
+            else:
+                own = [pair for pair in pairs if run in pair.runs]
+                compared += [(run.summary, pair.clean) for pair in own or pairs]
+    return any(_is_harmed(study, attacked, clean) for attacked, clean in compared)
+
+
+def _is_harmed(study: Study, attacked: Scores, clean: Scores) -> bool:
+    """Compare the accuracy or loss, and the study's own metric, such as the time to a target."""
+    key = main_score(clean)
+    if is_worse(key, attacked.get(key), clean.get(key), MIN_HARM):
+        return True
+    criterion = study.criterion
+    key = criterion.measure.column or criterion.by
+    before, after = clean.get(key), attacked.get(key)
+    if before is None or after is None:
+        return before is not None
+    scale = 1.0 if criterion.measure.kind == 'share' else abs(before)
+    return criterion.key(after) - criterion.key(before) > MIN_HARM * scale
+
+
+def hidden_harm_notice(study: Study) -> Phrase:
+    """State that validation has kept a model that the attack has harmed less than the last one."""
+    runs = [run for run in study.runs if run.manifest.get('last_scores')]
+    if not runs:
+        return EMPTY
+    groups = [group for group in study.groups if not {*runs}.isdisjoint(group.runs)]
+    summary = runs[0].summary
+    key, last = next(iter(runs[0].manifest['last_scores'].items()))
+    return compose(
+        "the best checkpoint hides the attack's harm{}: {} run reports {} {} from round {}, but "
+        '{}. Set `learning.validation.keep: last`',
+        compose(' to {}', join_few([*map(as_name, groups)], 2)) if study.groups[1:] else EMPTY,
+        'one' if study.runs[1:] else 'the',
+        key.replace('_', ' '),
+        f'{summary[key]:.3f}',
+        summary['best_round'],
+        'diverges' if last is None else f'ends at {last:.3f}',
+    )

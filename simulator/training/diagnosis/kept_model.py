@@ -1,0 +1,43 @@
+"""Warn if the best checkpoint on the validation set hides the harm of an attack."""
+
+from __future__ import annotations
+
+from math import isfinite, nan
+from typing import TYPE_CHECKING, Final
+
+from simulator.diagnostics.notices import warn
+from simulator.results.harm import is_worse, main_score
+
+if TYPE_CHECKING:
+    from simulator.training.progress.scoreboard import Scoreboard
+
+# Without an attack, the last model is also somewhat worse than the best, so these exceed the noise.
+MARGIN: Final = 0.1
+LOSS_MARGIN: Final = 0.25
+
+
+def report_hidden_harm(board: Scoreboard) -> dict[str, float]:
+    """Return the scores in which an attacked run's last model is far worse, with a warning."""
+    kept, last = board.evaluations.best, board.evaluations.latest
+    if kept is None or board.keep != 'best':
+        return {}
+    keys = [
+        key
+        for key in (main_score(kept.values), 'attack_success_rate')
+        if is_worse(key, last.values.get(key), kept.values.get(key), _margin(key))
+    ]
+    if keys:
+        key = keys[0]
+        value = last.values.get(key, nan)
+        warn(
+            f'The results are those of the best checkpoint, from round {kept.round}, whose '
+            f'{key.replace("_", " ")} is {kept.values[key]:.3f}. Under the attack, the run '
+            f'{f"ended at {value:.3f}" if isfinite(value) else "diverged"}. To score the last '
+            'model, set `learning.validation.keep: last`.',
+            kind='earlier_model_kept',
+        )
+    return {key: last.values.get(key, nan) for key in keys}
+
+
+def _margin(key: str) -> float:
+    return LOSS_MARGIN if key == 'test_loss' else MARGIN
