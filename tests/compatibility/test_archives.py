@@ -25,6 +25,8 @@ DIGESTS = {
     '5acbe13.tar.xz': 'f104e9941c9f4ab7',
     '5f9bc4d7-outputs.tar.xz': '59dd1d2ebe9cf81a',
     '5f9bc4d7.tar.xz': 'fad7249d6038240f',
+    '67d8c702-outputs.tar.xz': 'dd9c2dd6bfad3c13',
+    '67d8c702.tar.xz': 'b72f0958497e1a94',
     '871748b-outputs.tar.xz': 'ae011ffc1f14f52a',
     '871748b-plugins.tar.xz': '90d3ca76c25edf3e',
     '871748b.tar.xz': '53fd6547c9ca4c1c',

@@ -77,6 +77,7 @@ def restore_absolute_paths(folder, inputs):
 
 
 @pytest.mark.parametrize('commit', RELEASES[-2:])
+@pytest.mark.usefixtures('stand_in_images')
 def test_only_a_listed_default_splits_a_stored_study(releases, commit, tmp_path):
     for part in 'inputs', 'runs', 'outputs':
         shutil.copytree(releases / commit / part, tmp_path / part)

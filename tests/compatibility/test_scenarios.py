@@ -102,6 +102,7 @@ def test_shipped_scenarios_keep_their_names_and_paths(release):
 
 
 @pytest.mark.slow
+@pytest.mark.usefixtures('stand_in_images')
 def test_inputs_of_the_stored_runs_pass_all_checks(release):
     with use_plugins(input_plugins(release)):
         for file in sorted((release / 'inputs').glob('*.yaml')):
