@@ -61,9 +61,9 @@ def bulyan_accesses(n: int, d: int, *, f: int, over: str = 'krum') -> float:
 def count_accesses(
     flops: Callable[..., float],
     declared: Callable[..., float] | None,
-    /,
     n: int,
     d: int,
+    /,
     **options: Any,
 ) -> float:
     """Return the *declared* memory accesses, or else one per FLOP that grows with d.

@@ -7,12 +7,12 @@ from typing import Final
 
 from simulator.diagnostics.errors import BosphorusError
 from simulator.registry import ATTACKS, SAMPLERS
+from simulator.robust.aggregation.advice import RISK
 from simulator.robust.aggregation.application import largest_f
 from simulator.scenario.build.adversary import configured_roles
 from simulator.scenario.build.setup import build_run_info
 from simulator.scenario.schema import Scenario
 from simulator.signatures import Choice
-from simulator.training.diagnosis.tolerance import RISK
 from simulator.training.run_info import RunInfo
 
 COUNT: Final = 'the number of Byzantine workers'

@@ -12,7 +12,6 @@ from simulator.diagnostics.messages import Diagnostic
 from simulator.diagnostics.notices import warn
 from simulator.learning.models.gradient_cost import PASSES_PER_GRADIENT
 from simulator.learning.torch_backend.modules.detection import is_torch_model
-from simulator.registry import RULES
 from simulator.scenario.build.predictions import memory_requirements
 from simulator.scenario.build.setup import LearningSetup, RunSetup
 from simulator.scenario.build.speeds import presets_of_decoder
@@ -21,7 +20,6 @@ from simulator.signatures import Choice
 from simulator.training import RunInfo
 from simulator.training.footprint.scale import HUGE_DIMENSION
 from simulator.training.options import MAX_LOCAL_STEPS, Settings
-from simulator.training.runtime.lazy.running_statistics import median_instead_of
 
 LOW_RANK_GAP = 10.0
 """Factor between the proxy's and the large model's compression ratios that is worth a warning."""
@@ -60,7 +58,6 @@ def warn_of_limitations(setup: RunSetup, info: RunInfo) -> None:
         *preset_assumptions(scenario, info),
         *_incomplete_memory(scenario, info),
         *_compression(scenario, setup.learning, info),
-        *_running_statistics(scenario.training, setup.learning),
         *_unattacked_statistics(scenario, setup.learning),
         *_frozen_parameters(scenario, setup.learning, info),
         *_optimizer_of_plan(scenario, info),
@@ -196,18 +193,6 @@ def _compressor(key: str, compressor: Compressor, dimension: int, info: RunInfo)
                 'this rank. Train a model with wider layers.',
                 'ineffective_compression',
             )
-
-
-def _running_statistics(training: Choice, learning: LearningSetup) -> Iterator[str]:
-    """Yield the warning of a built-in algorithm whose rule cannot aggregate the statistics.
-
-    Whether a custom algorithm or personalization passes them to the rule shows only in the run.
-    """
-    rule = training.options.get('aggregation')
-    is_shared = not training.is_custom and not training.properties.local_layers(**training.options)
-    is_rule = isinstance(rule, Choice) and rule.catalogue is RULES
-    if learning.model.statistics.size and is_shared and is_rule:
-        yield from filter(None, [median_instead_of(rule)])
 
 
 def _unattacked_statistics(scenario: Scenario, learning: LearningSetup) -> Iterator[str]:

@@ -110,12 +110,6 @@ CASES = {
         'ineffective_compression',
         'Reduce `k`',
     ),
-    'median of running statistics': (
-        scenario(server(aggregation={'cge': {'f': 1}}), model=NORMALIZED),
-        scenario(server(aggregation={'trimmed_mean': {'f': 1}}), model=NORMALIZED),
-        'rule_bypassed',
-        'cge is not defined for the running statistics',
-    ),
     'attack on a model with running statistics': (
         attacked(scenario(model=NORMALIZED), 'sign_flip'),
         attacked(scenario(model=NORMALIZED), 'label_flip'),
@@ -161,9 +155,8 @@ def test_check_warns_only_where_the_limitation_applies(limited, unaffected, kind
 
 
 @pytest.mark.slow
-@pytest.mark.parametrize('case', ['size without flops', 'median of running statistics'])
-def test_run_stores_the_warning_of_check_once(case, tmp_path):
-    limited = CASES[case][0]
+def test_run_stores_the_warning_of_check_once(tmp_path):
+    limited = CASES['size without flops'][0]
     assert summary_of(limited, tmp_path)['doubts'] == list(checked(limited))
 
 

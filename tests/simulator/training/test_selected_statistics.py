@@ -1,0 +1,70 @@
+"""A rule that selects senders takes their batch-norm statistics together with their weights."""
+
+from itertools import combinations
+
+import numpy as np
+import pytest
+
+import bosphorus
+from bosphorus.plugin import Outcome
+from tests.simulator.training.test_running_statistics import learning_for, scenario
+
+pytestmark = [pytest.mark.slow, pytest.mark.filterwarnings('ignore::bosphorus.BosphorusWarning')]
+
+
+def train_each_worker(plain, steps):
+    """Return the weights and the statistics of each worker after its local steps."""
+    learning = learning_for(plain)
+    model, train = learning.model, learning.data.train
+    states = []
+    for worker in range(6):
+        weights, running = learning.initial, model.statistics
+        for batch in learning.next_batches(worker, steps)[0]:
+            _, gradients, measured = model.losses_and_gradients(
+                weights[None], train.inputs[batch][None], train.targets[batch][None]
+            )
+            weights = weights - 0.1 * gradients[0]
+            running = 0.9 * running + 0.1 * measured[0]
+        states.append((weights, running))
+    return map(np.array, zip(*states, strict=True))
+
+
+def farthest(vectors):
+    row = np.linalg.norm(vectors - vectors.mean(axis=0), axis=1).argmax()
+    return Outcome(vectors[row], [row])
+
+
+@pytest.mark.parametrize(
+    ('rule', 'kept'),
+    [
+        ({'krum': {'f': 1}}, 1),
+        ({'multi_krum': {'f': 1}}, 3),
+        ({'brute': {'f': 2}}, 4),
+        (farthest, 1),
+    ],
+    ids=['krum', 'multi_krum', 'brute', 'plugin'],
+)
+@pytest.mark.parametrize('steps', [1, 3])
+@pytest.mark.parametrize('kind', ['parameter_server', 'fedavg', 'all_reduce', 'gossip'])
+def test_weights_and_statistics_come_from_the_same_senders(tmp_path, kind, steps, rule, kept):
+    options = {'local_steps': steps}
+    if kind == 'gossip':
+        options |= {'overlay': 'complete', 'protocol': {'dpsgd': {'overlap': False}}}
+    plain = scenario({kind: options}, servers=int(kind in ('parameter_server', 'fedavg')), rounds=1)
+    weights, statistics = train_each_worker(plain, steps)
+    options['aggregation'] = rule
+    [run] = bosphorus.run(plain, out=tmp_path, progress=False).runs
+    with np.load(run.folder / 'model.npz') as model:
+        [senders] = [
+            group
+            for group in map(list, combinations(range(6), kept))
+            if np.allclose(weights[group].mean(axis=0), model['parameters'], atol=2e-4)
+        ]
+        assert model['statistics'] == pytest.approx(statistics[senders].mean(axis=0), abs=1e-4)
+    assert 'rule_bypassed' not in run.summary.get('warning_kinds', ())
+
+
+def test_a_rule_without_a_selection_warns_if_the_median_replaces_it(tmp_path):
+    plain = scenario({'parameter_server': {'aggregation': 'sign_majority'}}, servers=1, rounds=2)
+    [run] = bosphorus.run(plain, out=tmp_path, progress=False).runs
+    assert sum('running statistics of batch' in text for text in run.summary['doubts']) == 1
