@@ -39,8 +39,25 @@ def test_the_page_is_written_into_the_folder_of_the_run(place):
     assert 'gradient' in (run / 'watch.html').read_text()
 
 
-def test_too_many_variants_are_named(place):
-    result = CliRunner().invoke(main, ['watch', str(place)])
+@pytest.mark.slow
+def test_a_sweep_is_replayed_under_the_condition_of_its_report(tmp_path):
+    file = tmp_path / 'sweep.yaml'
+    file.write_text(
+        f'{SCENARIO}variants: {{server: {{}}, ring: {{training: all_reduce}}}}\n'
+        'vary: {cluster.link.bandwidth: [2 Gb/s, 10 Gb/s, 40 Gb/s]}\n'
+    )
+    assert CliRunner().invoke(main, ['run', str(file), '--out', str(tmp_path)]).exit_code == 0
+    [of_report] = tmp_path.rglob('watch.html')
+    page = tmp_path / 'page.html'
+    result = CliRunner().invoke(main, ['watch', str(tmp_path / 'watched'), '--out', str(page)])
+    assert result.exit_code == 0, result.output
+    [condition] = re.findall(r'Showing server, ring( \(.*Gb/s.*\))\.', result.stderr)
+    assert f'ring{condition}' in page.read_text()
+    assert page.read_text().replace(condition, '') == of_report.read_text()
+
+
+def test_too_many_selected_variants_are_named(place):
+    result = CliRunner().invoke(main, ['watch', *map(str, place.glob('watched/*/*'))])
     assert result.exit_code == 2
     assert 'Found 5 variants, but at most 4 can be shown at once' in result.output
     assert result.output.count('\n  ') == 5
@@ -54,7 +71,9 @@ def test_selected_variants_are_shown_side_by_side(place, tmp_path):
     for run in sorted(place.glob('watched/*/*')):
         (folder / run.name).symlink_to(run)
     picture = tmp_path / 'round.gif'
-    refused = CliRunner().invoke(main, ['export', str(folder), '--gif', str(picture)])
+    refused = CliRunner().invoke(
+        main, ['export', *map(str, folder.iterdir()), '--gif', str(picture)]
+    )
     named = [shlex.split(line)[0] for line in refused.output.splitlines()[1:]]
     result = CliRunner().invoke(main, ['export', *named[:2], '--gif', str(picture)])
     assert result.output == f'{picture}\n'
