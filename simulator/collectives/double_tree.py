@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+from typing import Any
+
 import numpy as np
 from numpy.typing import NDArray
 
@@ -11,6 +13,7 @@ from simulator.collectives.prediction import Prediction, most_sent
 from simulator.collectives.ranks import Channels, Ranks
 from simulator.collectives.schedule import Schedule, check_rows
 from simulator.collectives.trees import Segments, Tree, down, up, with_parity
+from simulator.diagnostics.notices import warn
 from simulator.registry import CollectiveProperties
 
 Integers = NDArray[np.int32]
@@ -43,7 +46,21 @@ def predict_double_binary_tree(
     return Prediction(seconds, 2 * (ranks.count - 1) * n, most_sent(schedule, n))
 
 
-@CollectiveProperties(predict=predict_double_binary_tree)
+def _warn_of_machines(info: Any, /, **_: Any) -> None:
+    """Warn if the workers are on several machines, and some share one."""
+    if info.network is None:
+        return
+    machines = len(np.unique(info.network.machine_ids[info.hosts]))
+    if 1 < machines < info.workers:
+        warn(
+            f'`double_binary_tree` builds its trees over all {info.workers:,} GPUs, regardless of '
+            f'their {machines:,} machines. NCCL builds them between machines, which can be much '
+            "faster. For NCCL's time, use `algorithm: auto`.",
+            kind='assumption_violated',
+        )
+
+
+@CollectiveProperties(predict=predict_double_binary_tree, warnings=_warn_of_machines)
 def double_binary_tree(
     ranks: Ranks,
     *,
@@ -57,6 +74,8 @@ def double_binary_tree(
     rank sends or receives twice in a step, which gives full bandwidth in a logarithmic number of
     steps. The optimal number of segments is about sqrt(n beta log2(m) / (2 alpha)). Several
     channels split the vector, as in `ring`.
+
+    Unlike NCCL's trees, these ignore which GPUs share a machine. `auto` models NCCL.
 
     Parameters
     ----------
