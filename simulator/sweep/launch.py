@@ -13,6 +13,8 @@ from typing import TYPE_CHECKING, Any
 from simulator.diagnostics.messages import Diagnostic
 from simulator.diagnostics.notices import show_warning
 from simulator.host.devices import AUTO
+from simulator.results.traces import read_manifests
+from simulator.results.unequal_terms import unequal_terms_warnings
 from simulator.sweep import Elsewhere, Job, Outcome, Watcher, sweep
 from simulator.sweep.devices import assign_devices, other_device_notices
 from simulator.sweep.environment import Environment
@@ -68,6 +70,13 @@ def warn_about_reuse(
 ) -> None:
     """Report the components that prevent reuse, and the modules that differ from their files."""
     for message in reuse_warnings(specs, plugins):
+        show_warning(message, progress=progress)
+
+
+def warn_of_unequal_terms(outcomes: Sequence[Outcome], *, progress: bool = True) -> None:
+    """Report how the runs of one study treated a user's algorithm and its baselines differently."""
+    folders = (outcome.job.folder for outcome in outcomes if outcome.status == 'finished')
+    for message in unequal_terms_warnings(manifest for _, manifest in read_manifests(folders)):
         show_warning(message, progress=progress)
 
 

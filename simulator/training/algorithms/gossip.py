@@ -19,9 +19,9 @@ from simulator.registry.message_load import MessageLoad
 from simulator.signatures import Choice
 from simulator.training.declaration.algorithm import choose_programs
 from simulator.training.diagnosis.finished_run import FinishedRun
+from simulator.training.diagnosis.late_peers import warn_of_late_peers
 from simulator.training.gossip import checks
 from simulator.training.gossip.untuned import warn_of_untuned_step
-from simulator.training.gossip.waiting import warn_of_late_peers
 from simulator.training.gossip.weight_checks import warn_of_sample_weights, weights_of
 from simulator.training.runtime import Programs
 

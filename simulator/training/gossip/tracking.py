@@ -9,15 +9,15 @@ from typing import Any, NamedTuple
 from simulator.diagnostics.notices import warn
 from simulator.registry import ProtocolProperties
 from simulator.training.diagnosis.finished_run import FinishedRun
+from simulator.training.diagnosis.late_peers import (
+    RESEND_IN_TIME,
+    are_mostly_lost,
+    models_by_sender,
+)
 from simulator.training.diagnosis.tallies import Tally, reads
 from simulator.training.gossip.protocols import MIXES_IN_ROUNDS, Duration
 from simulator.training.gossip.run_options import check_run_options
-from simulator.training.gossip.waiting import (
-    RESEND_IN_TIME,
-    are_mostly_lost,
-    collect_models,
-    models_by_sender,
-)
+from simulator.training.gossip.waiting import collect_models
 from simulator.training.gossip.weights import Weighting
 from simulator.training.runtime import Node, Steps, Vector
 from simulator.training.runtime.messaging.messages import Message

@@ -3,12 +3,14 @@
 from __future__ import annotations
 
 from enum import auto
-from typing import Any
+from typing import TYPE_CHECKING, Any
 
 from simulator.diagnostics.notices import warn
 from simulator.training.diagnosis.finished_run import FinishedRun
 from simulator.training.diagnosis.tallies import Tally, reads
-from simulator.training.runtime import Node
+
+if TYPE_CHECKING:
+    from simulator.training.runtime import Node
 
 MIN_UNTUNED_STEP = 0.5
 
@@ -32,11 +34,21 @@ def warn_of_untuned_step(run: FinishedRun, /, **_: Any) -> None:
     if not run.tallies[Untuned.PEERS]:
         return
     step = run.tallies[Untuned.STEP_SIZES] / run.tallies[Untuned.PEERS]
+    _warn_if_small(run, step, 'Set `consensus_step` in the protocol `choco`')
+
+
+def warn_of_untuned_program(run: FinishedRun, step: float) -> None:
+    """Warn of the default *step* of a user's program, unless it has run a built-in protocol."""
+    if not run.tallies[Untuned.PEERS]:
+        _warn_if_small(run, step, 'Call `node.mix` with `step`')
+
+
+def _warn_if_small(run: FinishedRun, step: float, remedy: str) -> None:
     if step < MIN_UNTUNED_STEP and run.is_non_iid:
         warn(
             f'Compressed gossip used a cautious default consensus step size of {step:.2g}, whereas '
             'papers tune it. The peers hold non-IID data, so slow mixing can cost several points '
-            'of accuracy. Set `consensus_step` in the protocol `choco`, and compare values from '
-            f'{step:.2g} to {2 * step:.2g}, or compress less.',
+            f'of accuracy. {remedy}, and compare values from {step:.2g} to {2 * step:.2g}, or '
+            'compress less.',
             kind='assumption_violated',
         )

@@ -50,7 +50,7 @@ def public_copy(
             warn_if_lagging(contraction)
         elif public is not own and step is None:
             warn_if_unknown(contraction)
-            step = channel.consensus_step(node.host)
+            step = channel.default_step = channel.consensus_step(node.host)
     return PublicCopy(own, public, 1.0 if step is None else step)
 
 

@@ -26,7 +26,7 @@ def array_bytes(name: str, content: Mapping[str, Any], parameters: int, scale: S
     warn(
         f'The array `{name}` is charged at its own size, although `learning.simulate_as` scales '
         'the vectors. If it holds indices of parameters, send it together with their values, or '
-        'send a Boolean mask. Otherwise pass its `size`.',
+        'send a Boolean mask. Otherwise send `array.tobytes()`.',
         kind='approximate_costs',
     )
     return float(array.nbytes)

@@ -13,6 +13,7 @@ class Summary:
     def __init__(self) -> None:
         self.values: dict[str, Any] = {}
         self.sums: dict[str, tuple[float, int]] = {}  # total and count of each mean
+        self.byzantine_sums: dict[str, tuple[float, int]] = {}
         self.expected: set[str] = set()  # means that are None if they never get a value
         self.computed_samples = 0  # by workers, whether or not the results were used
         self.counters = Counters()
@@ -20,6 +21,15 @@ class Summary:
     def average(self, name: str, value: float) -> None:
         """Add *value* to the running mean called *name*."""
         self.pool(name, value, 1)
+
+    def average_byzantine(self, name: str, value: float) -> None:
+        """Like `average`, for a value that counts only if no honest node has one."""
+        total, count = self.byzantine_sums.get(name, (0.0, 0))
+        self.byzantine_sums[name] = total + value, count + 1
+
+    def honest_metrics(self) -> list[str]:
+        """Return the names of the metrics whose means leave out values of Byzantine nodes."""
+        return [key.removeprefix('mean_') for key in self.byzantine_sums if key in self.sums]
 
     def pool(self, name: str, total: float, count: int) -> None:
         """Update the running mean called *name* with *count* values whose sum is *total*."""
@@ -29,5 +39,6 @@ class Summary:
 
     def result(self) -> dict[str, Any]:
         """Return all accumulated metrics as a dictionary."""
-        means = {name: total / count for name, (total, count) in self.sums.items()}
+        sums = self.byzantine_sums | self.sums
+        means = {name: total / count for name, (total, count) in sums.items()}
         return dict.fromkeys(sorted(self.expected - means.keys())) | means | self.values
