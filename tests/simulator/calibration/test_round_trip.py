@@ -160,3 +160,51 @@ def test_the_efficiency_of_a_profile_without_rates_applies_to_any_link(tmp_path)
     assert seconds({'profile': str(path)}) == pytest.approx(ring_times(25)[32, 2**30], rel=0.05)
     ring = seconds({'profile': str(path)}, algorithm='ring')
     assert ring == pytest.approx(ring_times(100)[32, 2**30], rel=0.05)
+
+
+MODEL = {
+    'num_layers': 24,
+    'hidden_size': 2048,
+    'num_heads': 16,
+    'vocab_size': 50304,
+    'seq_length': 1024,
+}
+PARAMETERS = (12 * 24 * 2048 + 2 * 50304) * 2048
+
+
+def ddp_step_seconds(gpus, batch, gbps):
+    """6 FLOP per parameter and token at 150 TFLOPS, then a 16-bit ring at 90 % of the rate."""
+    computing = 6 * PARAMETERS * MODEL['seq_length'] * batch / 150e12
+    return computing + 2 * (gpus - 1) / gpus * 16 * PARAMETERS / (0.9e9 * gbps)
+
+
+@pytest.mark.parametrize('counts', [(32, 64), (8, 4)], ids=['between nodes', 'within a node'])
+def test_steps_on_slow_links_come_back_under_ddp_and_predict_fast_links(tmp_path, counts):
+    header = ['gpus', 'network_gbps_per_node', *MODEL, 'global_batch_size', 'micro_batch_size']
+    rows = [[*header, 'step_seconds']]
+    for gpus, batch in product(counts, (2, 4, 8)):
+        step = ddp_step_seconds(gpus, batch, 25)
+        rows.append([gpus, 25, *MODEL.values(), gpus * batch, batch, step])
+    table, profile = tmp_path / 'runs.csv', tmp_path / 'profile.yaml'
+    table.write_text('\n'.join(','.join(map(str, row)) for row in rows))
+    gpus = counts[0]
+    flags = ['--intra-node-bandwidth', '25 Gb/s'] if gpus == 8 else []
+    arguments = [str(table), '--out', str(profile), '--device', 'A100', *flags]
+    assert CliRunner().invoke(calibrate, arguments, catch_exceptions=False).exit_code == 0
+    for gbps in 25, 400:
+        inside = {'intra_node_bandwidth': f'{gbps} Gb/s'} if gpus == 8 else {}
+        scenario = {
+            'cluster': {
+                'topology': {'gpu_nodes': {'workers': gpus, 'nic': 1, **inside}},
+                'link': {'bandwidth': f'{gbps} Gb/s'},
+                'device': {'profile': str(profile)},
+            },
+            'learning': {
+                'simulate_as': {'transformer': MODEL},
+                'batch_size': 8,
+                'optimizer': 'adam',
+            },
+            'training': {'ddp': {'buckets': 1}},
+        }
+        simulated = run(scenario).summary['step_range']['seconds']
+        assert simulated == pytest.approx(ddp_step_seconds(gpus, 8, gbps), rel=0.2)
