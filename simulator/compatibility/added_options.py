@@ -20,7 +20,7 @@ from simulator.compatibility import (
 from simulator.compatibility.format1_scenarios import standard_owner
 from simulator.compatibility.stored_layout import LATER_CHOICES, Rewriter, expand_alternatives
 
-__all__ = ['TABLES', 'fill_old_behavior', 'old_behavior']
+__all__ = ['TABLES', 'fill_old_behavior']
 
 TABLES: dict[int, dict[str, Any]] = {
     2: format2_options.OLD_BEHAVIOR,
@@ -50,11 +50,6 @@ _SHARED_OPTIONS = {'worker_momentum', 'buckets', 'failover', 'measured_peers'}
 # A `@federated` algorithm inherits these from `RoundOptions`.
 _ROUND_OPTIONS = {'sampling', 'over_selection'}
 _BUILTIN_PREFIX = 'builtin:'
-
-
-def old_behavior(owner: str, run_format: int) -> dict[str, Any]:
-    """Return the entries of a run format's table for a section or ``category:component``."""
-    return _by_owner(TABLES[run_format]).get(owner, {})
 
 
 def fill_old_behavior(

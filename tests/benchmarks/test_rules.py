@@ -20,7 +20,7 @@ from simulator.robust.aggregation.coordinatewise import median, near_median, tri
 from simulator.robust.aggregation.geometric_median import geometric_median
 from simulator.robust.aggregation.krum import multi_krum
 from simulator.robust.aggregation.smea import smea
-from simulator.robust.aggregation.wrappers import mix_neighbors
+from simulator.robust.aggregation.wrappers import nearest_neighbor_mixing
 
 N, D, F = 50, 100_000, 10
 ROUNDS = 40
@@ -68,8 +68,9 @@ def test_speed_of_multi_krum(benchmark, vectors):
 
 
 def test_speed_of_nearest_neighbor_mixing(benchmark, vectors):
-    benchmark.pedantic(mix_neighbors, (vectors, F), rounds=5)
-    ratio = times(lambda: mix_neighbors(vectors, F), lambda: pairs(vectors))
+    options = {'f': F, 'rule': RULES.read('mean')}
+    benchmark.pedantic(nearest_neighbor_mixing, (vectors,), options, rounds=5)
+    ratio = times(lambda: nearest_neighbor_mixing(vectors, **options), lambda: pairs(vectors))
     report(benchmark, 'nearest_neighbour_mixing', ratio, 3)
 
 

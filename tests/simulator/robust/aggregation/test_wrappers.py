@@ -7,7 +7,6 @@ from simulator.compatibility.restored.robust import accepted_indices
 from simulator.diagnostics.errors import ScenarioError
 from simulator.registry import RULES, Promises
 from simulator.robust.aggregation import Context, aggregate, flops, problems, promises, tolerance
-from simulator.robust.aggregation.wrappers import mix_neighbors
 
 MEAN = RULES.choice('mean')
 
@@ -18,9 +17,11 @@ def wrapped(name, rule, **options):
 
 def test_mixing_replaces_each_vector_by_the_mean_of_its_nearest_neighbors(rng):
     vectors = rng.standard_normal((9, 30))
-    for vector, found in zip(vectors, mix_neighbors(vectors, 3), strict=True):
-        nearest = np.argsort(np.linalg.norm(vectors - vector, axis=1))[:6]
-        assert found == pytest.approx(vectors[nearest].mean(axis=0))
+    nearest = np.linalg.norm(vectors - vectors[:, None], axis=2).argsort(axis=1)[:, :6]
+    means = vectors[nearest].mean(axis=1)
+    for rule, reduce in ('mean', np.mean), ('median', np.median):
+        result = aggregate(wrapped('nearest_neighbor_mixing', rule, f=3), vectors)
+        assert result == pytest.approx(reduce(means, axis=0))
 
 
 def test_mixing_helps_the_median_on_non_iid_data():

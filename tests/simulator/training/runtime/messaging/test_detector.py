@@ -8,6 +8,7 @@ import pytest
 import bosphorus
 from bosphorus.plugin import algorithm
 from simulator.diagnostics.notices import stored_warnings
+from simulator.training.runtime.messaging.detector import FailureDetector
 from tests.claims.harness import train
 
 pytestmark = pytest.mark.slow
@@ -272,3 +273,17 @@ def test_a_delaying_attacker_cannot_prolong_a_timeout_by_answering_probes(tmp_pa
     }
     bosphorus.run(scenario, out=tmp_path, jobs=1, progress=False)
     assert waits == [pytest.approx((1.2 if attack == 'none' else 1) * TIMEOUT, rel=0.02)]
+
+
+def test_a_probe_fails_if_it_or_its_answer_is_lost(monkeypatch):
+    """In a star, the probe and its answer each cross two links."""
+    chances, probe_loss = [], FailureDetector.probe_loss
+
+    def record_chance(*arguments):
+        chances.append(probe_loss(*arguments))
+        return chances[-1]
+
+    monkeypatch.setattr(FailureDetector, 'probe_loss', record_chance)
+    learn(gossip(), rounds=8, link=LINK | {'loss': 0.08})
+    assert chances
+    assert chances == pytest.approx([1 - 0.92**4] * len(chances))
