@@ -6,6 +6,7 @@ import pandas as pd
 import pytest
 from click.testing import CliRunner
 
+from simulator.results.expected_errors import ERROR_WITH_TCP, ERROR_WITHOUT_TCP, RANGE_COVERAGE
 from tests.validation import gpu_clusters
 from tests.validation.gpu_table import HELD_OUT
 
@@ -114,8 +115,25 @@ def test_compression_speeds_up_every_exchange_on_a_slow_network(
     assert fast < slow / 2
 
 
+@pytest.fixture(scope='module')
+def held_out():
+    return gpu_clusters.compared(gpu_clusters.read_rows(HELD_OUT))
+
+
 @pytest.mark.slow
-def test_errors_ranking_and_range_meet_their_targets():
+def test_the_quoted_errors_are_those_of_the_held_out_clusters(held_out):
+    def errors(rows):
+        return tuple(map(round, gpu_clusters.quantiles(rows)))
+
+    is_tcp = held_out['transport'] == 'tcp'
+    assert errors(held_out[is_tcp]) == ERROR_WITH_TCP
+    assert errors(held_out[~is_tcp]) == ERROR_WITHOUT_TCP
+    assert f'{gpu_clusters.coverage(held_out)[0]:.0f} %' == RANGE_COVERAGE
+    assert errors(gpu_clusters.after_one_step(held_out)) == (12, 35)  # docs/model/step-range.md
+
+
+@pytest.mark.slow
+def test_errors_ranking_and_range_meet_their_targets(held_out):
     rows = gpu_clusters.compared(ROWS)
     median, tail = gpu_clusters.quantiles(rows)
     assert median <= 9
@@ -123,7 +141,7 @@ def test_errors_ranking_and_range_meet_their_targets():
     assert gpu_clusters.ranked_pairs(rows)[0] >= 38
     assert gpu_clusters.quantiles(rows[rows['exchange'] == 'servers'])[0] <= 15
 
-    both = pd.concat([rows, gpu_clusters.compared(gpu_clusters.read_rows(HELD_OUT))])
+    both = pd.concat([rows, held_out])
     (covered, wide), (_, narrow) = map(gpu_clusters.coverage, gpu_clusters.regimes(both).values())
     assert gpu_clusters.coverage(both)[0] >= 80
     assert covered >= 75

@@ -7,6 +7,7 @@ from math import isfinite
 from typing import Any
 
 from simulator.cluster.devices.presets import DEFAULT_STACK, stack_profile
+from simulator.results.expected_errors import PRESET_ERROR
 from simulator.scenario.build.predictions import memory_requirements
 from simulator.scenario.build.speeds import predicted_presets, presets_of_decoder
 from simulator.scenario.build.step_range import (
@@ -24,17 +25,17 @@ from simulator.training.options import shared_option
 from simulator.training.plans.margins import calibration_notes, memory_notes, memory_verdict
 
 FORMULA_ERROR = (
-    "Expected error of the GPU preset's step time: a median of 12 %, and 49 % or more for one in "
-    'ten of the runs that it was fitted on; expect more on other software.'
+    f"Expected error of the GPU preset's step time: {PRESET_ERROR} of the runs that it was fitted "
+    'on; expect more on other software.'
 )
 FLAT_RATE_ERROR = (
     "The GPU preset's speed is not specific to this model, so step times can be wrong by a factor "
-    'of 3 or more.'
+    f'of {ROUGH_ESTIMATE.slow:g} or more.'
 )
 MEASURE_STEP = 'A measured step is better: set `cluster.device.samples_per_second`.'
 COMPRESSION_ERROR = (
-    'The time of compression can be wrong by a factor of 3; `encode_time` and `decode_time` state '
-    'measured times.'
+    f'The time of compression can be wrong by a factor of {ROUGH_ESTIMATE.slow:g}; `encode_time` '
+    'and `decode_time` state measured times.'
 )
 COMPRESSION_WITHOUT_PRESET = (
     'Without a GPU preset, the time of compression can be far too short; `encode_time` and '

@@ -12,7 +12,7 @@ from typing import Any, NamedTuple
 import numpy as np
 
 from simulator.cluster.cluster import Cluster
-from simulator.results.measures import RANGE_COVERAGE
+from simulator.results.expected_errors import ERROR_WITH_TCP, ERROR_WITHOUT_TCP, RANGE_COVERAGE
 from simulator.scenario.build.speeds import sample_flops
 from simulator.scenario.schema import Scenario
 from simulator.training import Experiment
@@ -39,6 +39,10 @@ NEAR_BOTTLENECK = 0.8  # of the time of the busiest link
 RANGE_MEANING = (
     f'Expected error: on real clusters, {RANGE_COVERAGE} of measured step times were within the '
     'predicted range.'
+)
+TRANSPORT_ERROR = (
+    "Given one GPU's measured step, the error on real clusters {transport} had {error}; this split "
+    'by transport was chosen after the errors were known.'
 )
 RING_ON_TWO_MACHINES = (
     'On two machines, `auto` takes a tree, but most published runs took about as long as a ring; '
@@ -127,6 +131,10 @@ def step_range(step: Step, compute: Factors) -> dict[str, Any]:
 def range_notes(scenario: Scenario, step: Step) -> Iterator[str]:
     """Yield sentences on the range, and on the assumptions that decide the step time."""
     yield RANGE_MEANING
+    if scenario.cluster.tcp and step.links.between_nodes:
+        yield TRANSPORT_ERROR.format(transport='with TCP', error=ERROR_WITH_TCP)
+    else:
+        yield TRANSPORT_ERROR.format(transport='without TCP', error=ERROR_WITHOUT_TCP)
     if step.ring_delay > DECISIVE_FRACTION * step.seconds:
         yield RING_ON_TWO_MACHINES
     if step.exposed < DECISIVE_FRACTION * step.seconds:
