@@ -132,6 +132,13 @@ def distance_sentence(finished):
     )
 
 
+def headline_sentence(finished):
+    cells = [(name, cell) for name in finished for cell in finished[name]]
+    published = format_count([cell for _, cell in cells if cell.source == PUBLISHED])
+    worst = max((distance(name, cell) for name, cell in cells if is_accuracy(name)), default=0)
+    return f'We match {published} published values, the worst miss is {worst:.0f} accuracy points'
+
+
 def pages():
     """Return the text of each page, with current content between `<!-- NAME -->` and its end."""
     cells = {name: comparisons(name) for name in STUDIES}
@@ -141,6 +148,7 @@ def pages():
     tables |= {'overview': overview_table(finished), 'definitions': definitions_table()}
     blocks = {name: f'\n\n{table}\n\n' for name, table in tables.items()}
     blocks |= {'count': count_sentence(finished, pending), 'distance': distance_sentence(finished)}
+    blocks['headline'] = headline_sentence(finished)
     pattern = re.compile(rf'(<!-- ({"|".join(blocks)}) -->).*?(?=<!-- end -->)', re.DOTALL)
     return {
         page: pattern.sub(lambda match: match[1] + blocks[match[2]], page.read_text('utf-8'))

@@ -120,7 +120,7 @@ def test_the_counts_separate_sources_misses_and_cells_that_were_not_run(tmp_path
         Path(f'{name}.csv').write_text(f'cell,seed,value\n{rows}')
     pending = sum(len(studies.comparisons(name)) for name in studies.STUDIES) - 6
     readme, text = (page.pages()[file] for file in (page.README, page.PAGE))
-    assert '3 of 5 cells agree' in readme and 'median of 7.0 points' in readme
+    assert '3 of 5 published values, the worst miss is 20 accuracy points' in readme
     assert '3 of 5 cells agree with published values, and 1 of 1 with output of the' in text
     assert f'; {pending} more are not yet run' in text
     assert 'median of 7.0 points from the reference mean, at most 12.0 where' in text
