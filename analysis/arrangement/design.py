@@ -25,6 +25,8 @@ from analysis.arrangement.factors import (
     find_factors,
     find_topics,
     is_numeric,
+    is_short_key,
+    join_overlays,
     own_size,
     parse_setting,
     select_compared,
@@ -216,6 +218,8 @@ def arrange(
         Whether to select the rows of the CSV files, which scripts rely on.
     """
     factors = {key: values for key, values in find_factors(groups).items() if key not in ignored}
+    if not for_csv and along not in factors:
+        factors = join_overlays(factors, groups)
     assigned = find_assigned_rates(factors, groups) - {along}
     factors = {
         key: values
@@ -242,7 +246,8 @@ def arrange(
         for key in candidates
         # an option that only some variants have is part of those variants
         if not key.startswith(('training.', 'learning.'))
-        or all(_key_applies(g, key) for g in reference_groups)
+        or all(_key_applies(g, key, groups) for g in reference_groups)
+        or _is_shared(key, groups)
         or is_within(key.rpartition('.')[0], candidates)
         or ('variant' in candidates and baseline_key is None)
     ]
@@ -323,7 +328,8 @@ def _repeat_across_conditions(
     groups and their factors.
     """
     settings = [
-        {k: factors[k][n] for k in conditions if _key_applies(g, k)} for n, g in enumerate(groups)
+        {k: factors[k][n] for k in conditions if _key_applies(g, k, groups)}
+        for n, g in enumerate(groups)
     ]
     complete = [choice for choice in settings if len(choice) == len(conditions)]
     distinct = {json.dumps(choice, default=str): choice for choice in complete}.values()
@@ -375,7 +381,9 @@ def _combine_factors(
         names = {key: naming(key, factors[key]) for key in keys}
         return [
             tuple(
-                names[key][first] if len(keys) == 1 or _key_applies(groups[first], key) else ''
+                names[key][first]
+                if len(keys) == 1 or _key_applies(groups[first], key, groups)
+                else ''
                 for key in keys
             )
             for first in firsts
@@ -386,7 +394,13 @@ def _combine_factors(
     return _Combined(_labels(parts), numbers, parts, _labels(parts_by(name_values)))
 
 
-def _key_applies(group: Group, key: str) -> bool:
+def _is_shared(key: str, groups: Sequence[Group]) -> bool:
+    """Return whether a short key is swept for several variants. A baseline may lack its option."""
+    variants = {group.first.variant for group in groups if key in group.vary}
+    return len(variants) > 1 and is_short_key(key, groups)
+
+
+def _key_applies(group: Group, key: str, groups: Sequence[Group]) -> bool:
     """Return whether a dotted scenario key is meaningful for a group's configuration.
 
     For example, an option of another training algorithm does not apply. The size of another
@@ -394,8 +408,13 @@ def _key_applies(group: Group, key: str) -> bool:
     """
     if own_size(group.first, key) is not None:
         return True
-    above = group.first.standard_key(key).rpartition('.')[0]
-    return not above or key in group.vary or at(group.scenario, above) is not None
+    if key in group.vary:
+        return True
+    standard = group.first.standard_key(key)
+    if standard == key and is_short_key(key, groups):  # no component of this group has the option
+        return False
+    above = standard.rpartition('.')[0]
+    return not above or at(group.scenario, above) is not None
 
 
 def _levels(factors: Mapping[str, list[Any]], combined: _Combined) -> list[list[Level]]:
@@ -477,7 +496,7 @@ def _is_count(key: str, values: Sequence[Any], groups: Sequence[Group]) -> bool:
 
     The resolved scenario stores a real-valued option as a float even if it was written as `1`.
     """
-    is_real = any(isinstance(at(g.scenario, key), float) for g in groups)
+    is_real = any(isinstance(at(g.scenario, g.first.standard_key(key)), float) for g in groups)
     return not is_real and all(isinstance(value, int) for value in values)
 
 

@@ -9,6 +9,7 @@ from pathlib import Path
 import numpy as np
 import pytest
 
+from simulator.diagnostics.messages import kind_of
 from simulator.registry.plugins import use_plugins
 from simulator.results.checksums import checksums
 from simulator.runner import execute
@@ -131,6 +132,7 @@ def select_runs(file):
     only the last run, which uses its plug-in.
     """
     checked = load(file, seed=1)
+    assert 'missed_option' not in {kind_of(text) for spec in checked for text in spec.warnings}
     if file.parent.name == 'methods':
         return checked[-1:]
     needs_results = re.search(r'(teacher|start): \.\./', file.read_text())

@@ -8,7 +8,7 @@ from dataclasses import replace
 from simulator.scenario.document import Node
 from simulator.scenario.reading.list_items import addresses_item, items_of, positions
 from simulator.scenario.reading.merge import long_form, nest_node
-from simulator.scenario.reading.topology_size import SIZE, is_any_size, with_selected_topology
+from simulator.scenario.short_keys import full_path
 from simulator.scenario.spelling import Implied, scenario_shape, shape_at, standardize_names
 from simulator.signatures import Choice, Shape
 
@@ -30,7 +30,10 @@ def in_effect(path: Sequence[str], node: Node, later: Iterable[Change]) -> Node 
     for other, value in later:
         if other[0] != path[0]:
             continue
-        over = standardize_names(nest_node(other, value, value.mark), shape)
+        # If one key is short, it refers to the components that the other one selects.
+        named = full_path(standardize_names(nest_node(path, node, node.mark), shape), other)
+        over = standardize_names(nest_node(named, value, value.mark), shape)
+        path = full_path(over, path)
         rest = _remainder(nest_node(path, node, node.mark), over, shape)
         trail = rest.trail(tuple(path)) if rest else []
         if len(trail) <= len(path):
@@ -49,10 +52,7 @@ def _remainder(base: Node, over: Node, shape: Shape, default: object = None) -> 
     if shape.catalogue is not None and over.merging != 'replace' and not _is_position(over):
         selected = Node(default.key) if base.value is None and isinstance(default, Choice) else base
         selected = long_form(standardize_names(selected, shape), shape)
-        over = with_selected_topology(selected, long_form(over, shape), shape)
-        if is_any_size(base, shape) and _keys(over) not in ([], [SIZE]):  # it fits any topology
-            is_replaced = any(SIZE in _keys(options) for options in over.value.values())
-            return None if is_replaced else base
+        over = long_form(over, shape)
         if _keys(selected) != _keys(over):
             return None
         if shape.catalogue.leaves_out_name(base.value):

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from collections import Counter
 from collections.abc import Callable, Iterable, Sequence
 from dataclasses import replace
 
@@ -44,5 +45,8 @@ def with_skipped(specs: Sequence[RunSpec], skipped: Iterable[tuple[RunSpec, str]
     }
     if not cells:
         return [*specs]
-    listed = [*cells.values()]
-    return [replace(spec, compare={**spec.compare, 'skipped': listed}) for spec in specs]
+    settings = ({'variant': spec.variant, **spec.cell} for spec in specs)
+    values = {(key, repr(value)): None for own in settings for key, value in own.items()}
+    # By these counts, a report can tell that it has only a selection of the runs.
+    notes = {'skipped': [*cells.values()], 'value_counts': dict(Counter(key for key, _ in values))}
+    return [replace(spec, compare={**spec.compare, **notes}) for spec in specs]

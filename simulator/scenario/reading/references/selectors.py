@@ -174,7 +174,7 @@ def _setting(spec: RunSpec, key: str) -> Any:
         if standard_key(varied) == key:
             return written
     value: Any = spec.resolved
-    for part in split_key(key):
+    for part in split_key(spec.standard_keys.get(key, key)):
         value = value.get(part, _ABSENT) if isinstance(value, Mapping) else _ABSENT
     return value
 

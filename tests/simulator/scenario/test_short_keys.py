@@ -1,0 +1,348 @@
+"""A setting reaches every variant, or the run warns. Short keys are compared with full keys."""
+
+import json
+
+import pytest
+
+import bosphorus
+from bosphorus.plugin import algorithm
+from simulator.diagnostics.errors import ScenarioError
+from simulator.diagnostics.messages import kind_of
+from simulator.scenario import load_text
+from simulator.scenario.reading.trials import trial_settings, with_trial_values
+from tests.recorded_warnings import recorded_warnings
+
+BASE = {
+    'stop': {'rounds': 3},
+    'cluster': {'topology': {'star': {'workers': 8, 'servers': 1}}},
+    'learning': {'data': 'digits', 'model': 'linear', 'optimizer': 'sgd'},
+    'training': 'fedavg',
+}
+KRUM = {'gossip': {'aggregation': 'krum'}}
+TOP_K = {'all_reduce': {'compression': [{'top_k': {'fraction': 0.5}}, 'error_feedback']}}
+ATTACKED = {'adversary': {'workers': {'count': 1, 'attack': 'sign_flip'}}}
+
+
+def algorithms(*names, **configured):
+    trainings = {name: name for name in names} | configured
+    return {name: {'training': training} for name, training in trainings.items()}
+
+
+def load(sets=(), **sections):
+    return load_text(json.dumps(BASE | sections), sets=sets, checks=lambda scenario: ())
+
+
+def resolved(specs):
+    return [spec.resolved for spec in specs]
+
+
+def option(specs, name):
+    return [(spec.variant, spec.scenario.training.options.get(name)) for spec in specs]
+
+
+def missed(specs):
+    messages = (message for spec in specs for message in spec.warnings)
+    return [*dict.fromkeys(text for text in messages if kind_of(text) == 'missed_option')]
+
+
+def trials(spec):
+    return [with_trial_values(spec, values) for values in trial_settings(spec.search).values()]
+
+
+KEYS = [
+    ({}, 'training.(fedavg.)local_steps', [2, 5]),
+    ({}, 'training.(fedavg.)clients_per_round', [2, 4]),
+    ({}, 'learning.optimizer.(sgd.)learning_rate', [0.2, 0.3]),
+    ({}, 'cluster.topology.(star.)workers', [4, 6]),
+    ({'training': KRUM}, 'training.(gossip.)aggregation.(krum.)f', [1, 2]),
+    ({'training': 'gossip'}, 'training.(gossip.)overlay', ['ring', 'line']),
+    ({'training': 'gossip'}, 'training.(gossip.)protocol.(dpsgd.)overlap', [True, False]),
+    ({'training': 'ddp'}, 'training.(all_reduce.)clip_grad_norm', [1, 2]),
+    ({'training': 'all_reduce'}, 'training.(all_reduce.)compression', [['sign'], ['fp16']]),
+    ({'training': 'parameter_server'}, 'training.(parameter_server.)sync.ssp.staleness', [1, 2]),
+    ({'training': TOP_K}, 'training.(all_reduce.)compression.(top_k.)fraction', [0.1, 0.2]),
+    ({'training': TOP_K}, 'training.(all_reduce.)compression.0.(top_k.)fraction', [0.1, 0.2]),
+    (ATTACKED, 'adversary.workers.attack.(sign_flip.)factor', [2, 3]),
+    (ATTACKED | {'training': KRUM}, 'adversary.workers.count', [0, 2]),
+    (
+        {'learning': BASE['learning'] | {'simulate_as': 'resnet50'}},
+        'learning.simulate_as.(resnet50.)precision',
+        ['float16', 'float32'],
+    ),
+]
+
+
+@pytest.mark.parametrize(('sections', 'pattern', 'values'), KEYS, ids=[key for _, key, _ in KEYS])
+def test_vary_set_and_search_give_the_runs_of_the_full_key(sections, pattern, values):
+    parts = pattern.replace(')', '(').split('(')
+    full, short = ''.join(parts), ''.join(parts[::2])
+    expected = resolved(load(**sections, vary={full: values}))
+    assert expected[0] != expected[1]
+    assert resolved(load(**sections, vary={short: values})) == expected
+    override = f'{short}={json.dumps(values[0])}'
+    assert resolved(load([override], **sections)) == expected[:1]
+    assert resolved(load([f'variants.a.{override}'], variants={'a': sections})) == expected[:1]
+    for key in full, short:
+        assert resolved(load([override], **sections, vary={key: values})) == expected[:1]
+        [spec] = load(**sections, search={'over': {key: values}})
+        assert resolved(trials(spec)) in (expected, expected[::-1])
+
+
+def test_a_variant_without_the_option_runs_once():
+    specs = load(
+        variants=algorithms('fedavg', 'gossip'), vary={'training.clients_per_round': [2, 4]}
+    )
+    assert option(specs, 'clients_per_round') == [('fedavg', 2), ('fedavg', 4), ('gossip', None)]
+    assert not missed(specs)
+
+
+def test_a_default_component_keeps_its_other_options():
+    [spec] = load(['training.outer_optimizer.lr=0.5'], training='diloco')
+    options = spec.resolved['training']['diloco']['outer_optimizer']['sgd']
+    assert (options['lr'], options['momentum'], options['nesterov']) == (0.5, 0.9, True)
+
+
+def test_the_name_of_a_component_wins_over_an_option():
+    [spec] = load(['learning.optimizer.momentum.lr=0.3'])
+    assert spec.resolved['learning']['optimizer']['sgd']['momentum'] == 0.9
+    with pytest.raises(ScenarioError, match=r'write `learning\.optimizer\.sgd\.momentum`'):
+        load(vary={'learning.optimizer.momentum': [0.5, 0.9]})
+
+
+@pytest.mark.parametrize('outer', ['training.aggregation', 'training.fedavg.aggregation'])
+@pytest.mark.parametrize('inner', ['training.aggregation.f', 'training.fedavg.aggregation.krum.f'])
+def test_an_option_follows_its_varied_component(outer, inner):
+    specs = load(vary={inner: [1, 2], outer: ['krum', 'mean']})
+    rules = [(rule.name, rule.options.get('f')) for _, rule in option(specs, 'aggregation')]
+    assert rules == [('krum', 1), ('mean', None), ('krum', 2)]
+
+
+@pytest.mark.parametrize('override', ['training=fedprox', 'training.fedprox.mu=0.5'])
+def test_a_sweep_continues_in_the_component_that_an_override_selects(override):
+    specs = load([override], vary={'training.local_steps': [2, 3]})
+    assert [spec.resolved['training']['fedprox']['local_steps'] for spec in specs] == [2, 3]
+
+
+def test_a_short_override_selects_the_component_of_a_swept_option():
+    specs = load(['training.aggregation=krum'], vary={'training.aggregation.f': [1, 2]})
+    assert [rule.options['f'] for _, rule in option(specs, 'aggregation')] == [1, 2]
+
+
+def test_a_short_override_reaches_the_searched_components():
+    search = {'over': {'training.aggregation': ['krum', 'mean']}}
+    [spec] = load(['training.aggregation.f=2'], training={'fedavg': KRUM['gossip']}, search=search)
+    rules = {rule.name: rule.options.get('f') for _, rule in option(trials(spec), 'aggregation')}
+    assert rules == {'krum': 2, 'mean': None}
+
+
+def test_a_full_override_ends_the_sweep_only_for_its_component():
+    sections = {
+        'variants': algorithms('fedavg', 'fedprox'),
+        'vary': {'training.local_steps': [2, 3]},
+    }
+    specs = load(['training.fedavg.local_steps=7'], **sections)
+    assert option(specs, 'local_steps') == [('fedavg', 7), ('fedprox', 2), ('fedprox', 3)]
+    assert not specs[0].vary
+
+
+@pytest.mark.parametrize(
+    ('sections', 'message'),
+    [
+        ({'vary': {'training.overlai': ['ring']}}, "Did you mean 'overlay'"),
+        ({'sets': ['training.overlai=ring']}, "Did you mean 'overlay'"),
+        ({'search': {'over': {'training.overlai': ['ring', 'line']}}}, "Did you mean 'overlay'"),
+        ({'vary': {'training.gosip.overlay': ['ring']}}, "Did you mean 'gossip'"),
+        (
+            {
+                'vary': {'training.fedavg.local_steps': [2]},
+                'search': {'over': {'training.local_steps': [2, 3]}},
+            },
+            'also sets `training.fedavg.local_steps`',
+        ),
+        (
+            {
+                'adversary': {'workers': {'count': 1, 'attack': ['sign_flip', 'sign_flip']}},
+                'vary': {'adversary.workers.attack.factor': [2]},
+            },
+            'Several items',
+        ),
+    ],
+)
+def test_an_invalid_key_gets_one_error(sections, message):
+    with pytest.raises(ScenarioError, match=message) as raised:
+        load(variants=algorithms('fedavg', 'gossip'), **sections)
+    assert len(raised.value.problems) == 1
+
+
+def test_searched_values_that_exclude_each_other_are_rejected():
+    [spec] = load(
+        search={'over': {'training.local_steps': [1, 2], 'training.local_epochs': [1, 2]}}
+    )
+    with pytest.raises(ScenarioError, match=r'search\.over: The trial with .* mutually exclusive'):
+        trials(spec)
+
+
+@pytest.mark.parametrize(
+    'sections',
+    [
+        {'training': {'fedavg': {'clients_per_round': 2}}},
+        {'vary': {'training.fedavg.clients_per_round': [2, 4]}},
+        {'vary': {'include': [{'training.fedavg.clients_per_round': 2}]}},
+        {'search': {'over': {'training.fedavg.clients_per_round': [2, 4]}}},
+        {'sets': ['training.fedavg.clients_per_round=2']},
+    ],
+)
+def test_a_variant_that_keeps_its_default_warns_until_it_writes_the_option(sections):
+    specs = load(variants=algorithms('fedavg', 'fedprox'), **sections)
+    [message] = missed(specs)
+    assert "'fedprox'" in message
+    assert '`training.clients_per_round`' in message
+    assert specs[-1].resolved == load(training='fedprox')[0].resolved
+    for value in 8, None:
+        variants = algorithms('fedavg', fedprox={'fedprox': {'clients_per_round': value}})
+        assert not missed(load(variants=variants, **sections))
+
+
+@pytest.mark.parametrize(
+    ('sections', 'key'),
+    [
+        (
+            {'training': {'local_steps': 5}, 'variants': algorithms('fedavg')},
+            'training.local_steps',
+        ),
+        (
+            {
+                'training': {'fedavg': {'local_steps': 5}},
+                'vary': {'training': ['fedavg', 'fedprox']},
+            },
+            'training.local_steps',
+        ),
+        (
+            {
+                'variants': {'sgd': {}, 'adam': {'learning': {'optimizer': 'adam'}}},
+                'vary': {'learning.optimizer.sgd.lr': [0.1, 0.2]},
+            },
+            'learning.optimizer.lr',
+        ),
+        (
+            {
+                'variants': algorithms(
+                    krum=KRUM, buckets={'fedavg': {'aggregation': {'bucketing': {'rule': 'krum'}}}}
+                ),
+                'vary': {'training.aggregation.f': [1]},
+            },
+            'training.fedavg.aggregation.bucketing.rule.krum.f',
+        ),
+    ],
+)
+def test_the_key_in_the_warning_reaches_the_variant(sections, key):
+    [message] = missed(load(**sections))
+    assert f'use `{key}`' in message
+    assert not missed(load([f'{key}=2'], **sections))
+
+
+@pytest.mark.parametrize(
+    'sections',
+    [
+        {'training': {'fedavg': {'aggregation': 'mean'}}, 'variants': algorithms('gossip')},
+        {'training': {'fedavg': {'local_epochs': 1}}, 'variants': algorithms('fedprox')},
+        {
+            'training': {'fedavg': {'local_epochs': 2}},
+            'variants': algorithms(steps={'fedprox': {'local_steps': 5}}),
+        },
+        {'training': {'fedavg': {'local_steps': 2}}, 'sets': ['training=fedprox']},
+        {'variants': {'ring': {'cluster': {'topology': {'ring': {'workers': 8}}}}}},
+        {
+            'variants': algorithms('fedavg', 'fedprox'),
+            'search': {'over': {'training.local_steps': [1, 2]}},
+            'training': {'fedavg': {'local_steps': 2}},
+        },
+    ],
+)
+def test_an_option_that_makes_no_unintended_difference_does_not_warn(sections):
+    assert not missed(load(**sections))
+
+
+@algorithm
+def own_gossip(node):
+    for _ in node.rounds():
+        node.model = yield node.train(node.model)
+        node.send(node.neighbors, model=node.model)
+        messages = yield node.collect('model', senders=node.in_neighbors)
+        node.model = yield node.mix(messages)
+
+
+@pytest.fixture
+def run(tmp_path):
+    def run(overrides=None, **sections):
+        with recorded_warnings():
+            return bosphorus.run(BASE | sections, overrides=overrides, out=tmp_path, progress=False)
+
+    return run
+
+
+@pytest.mark.slow
+def test_a_swept_graph_reaches_a_plugin_and_is_a_condition(run):
+    variants = algorithms('gossip', 'all_reduce', own=own_gossip)
+    results = run(variants=variants, vary={'training.overlay': ['ring', 'line']})
+    totals = results.totals()
+    assert [column for column in totals if '.' in column] == ['training.overlay']
+    for name in 'gossip', 'own':  # a message per round, edge and direction
+        assert [*totals[totals.variant == name].messages] == [3 * 8 * 2, 3 * 7 * 2]
+    design = results._study().design
+    assert (len(design.variants), len(design.conditions), len(design.cells)) == (3, 2, 6)
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize(
+    'sections',
+    [
+        {
+            'training': 'gossip',
+            'vary': {
+                'training.aggregation': ['mean', 'median'],
+                'training.overlay': ['ring', 'complete'],
+            },
+        },
+        {
+            'variants': algorithms('gossip', own=own_gossip),
+            'vary': {
+                f'training.{name}.overlay': ['ring', 'complete']
+                for name in ('gossip', 'own_gossip')
+            },
+        },
+    ],
+)
+def test_a_graph_is_a_condition_however_it_is_swept(run, sections):
+    results = run(**sections)
+    design = results._study().design
+    assert len(design.variants) == 2
+    assert [condition.label for condition in design.conditions] == ['ring', 'complete']
+    assert 'ring' in repr(results)
+
+
+@pytest.mark.slow
+def test_an_override_of_a_later_command_is_one_column(run, tmp_path):
+    variants = algorithms('gossip', 'all_reduce')
+    run(variants=variants)
+    run({'training.local_steps': 3}, variants=variants)
+    totals = bosphorus.load(tmp_path).totals()
+    assert [column for column in totals if '.' in column] == ['training.local_steps']
+    assert [*totals.samples] == [*totals['training.local_steps'] * 3 * 8 * 32]
+
+
+@pytest.mark.slow
+def test_a_search_over_local_steps_runs_with_the_chosen_number(run):
+    [tuned] = run(search={'over': {'training.fedavg.local_steps': [1, 5]}, 'seeds': 1}).runs
+    assert tuned.summary['samples'] == 3 * 8 * 32 * 5
+
+
+@pytest.mark.slow
+def test_a_stored_run_has_the_warning_until_the_variant_writes_the_option(run):
+    base = {'fedavg': {'clients_per_round': 2}}
+    [warned] = run(training=base, variants=algorithms('fedprox')).runs
+    assert 'missed_option' in warned.summary['warning_kinds']
+    variants = algorithms(fedprox={'fedprox': {'clients_per_round': None}})
+    [reused] = run(training=base, variants=variants).runs
+    assert reused.id == warned.id
+    assert 'missed_option' not in reused.summary.get('warning_kinds', ())
