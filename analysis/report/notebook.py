@@ -16,6 +16,7 @@ from analysis.arrangement.factors import find_factors
 from analysis.arrangement.groups import Group, group
 from analysis.figures import along
 from analysis.figures.curves import CurveAxis, extent, learning
+from analysis.figures.pdf_fonts import TrueTypeFigure
 from analysis.figures.style import MUTED, literal, use_report_style
 from analysis.metrics import AXES
 from analysis.metrics.curves import ALL_AXES, curve, recorded_metrics
@@ -122,7 +123,7 @@ def draw_on_new_canvas(figure: Figure) -> Axes:
     caption = wrap(figure.caption, int(width / 5))
     above, below = LINE_HEIGHT * (1.8 + ceil(len(names) / per_line)), LINE_HEIGHT * len(caption)
     total = above + height + below
-    canvas = plt.figure(figsize=(width / 72, total / 72), dpi=100)
+    canvas = plt.figure(figsize=(width / 72, total / 72), dpi=100, FigureClass=TrueTypeFigure)
     canvas.set_layout_engine('constrained', rect=(0, below / total, 1, height / total))
     canvas.text(0.01, 1 - LINE_HEIGHT / total, figure.title, weight='bold', size=12)
     canvas.text(0.01, 0.01, '\n'.join(caption), color=MUTED, size=8.5, va='bottom')

@@ -70,8 +70,23 @@ def _empty_columns(study: Study, table: Table, cells: Sequence[Mapping[str, Any]
 def _cells(study: Study) -> list[Mapping[str, Any]]:
     """Return the skipped cells, except those for which an earlier request left results."""
     finished = [_settings_of(group) for group in study.groups]
-    listed = (compare.get('skipped', ()) for compare in latest_comparisons(study.groups))
-    return [cell for cells in listed for cell in cells if _settings(cell) not in finished]
+    requested = [*finished, *({'variant': run.variant, **run.vary} for run in study.aside)]
+    return [
+        cell
+        for compare in latest_comparisons(study.groups)
+        for cell in compare.get('skipped', ())
+        if _settings(cell) not in finished
+        and _is_selected(_settings(cell), requested, compare.get('value_counts', {}))
+    ]
+
+
+def _is_selected(cell: Settings, shown: Sequence[Settings], counts: Mapping[str, int]) -> bool:
+    """Return whether a cell has a *shown* value for each key of which values were left out."""
+    for key, value in cell.items():
+        values = {repr(settings[key]) for settings in shown if key in settings}
+        if len(values) < counts.get(key, 0) and repr(value) not in values:
+            return False
+    return True
 
 
 def _settings(cell: Mapping[str, Any]) -> Settings:

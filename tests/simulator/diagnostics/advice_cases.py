@@ -859,6 +859,28 @@ def damaged_snapshot(followed):
     bosphorus.run(digits(), out='runs', jobs=1, progress=False)
 
 
+@case('missed_option')
+def option_of_a_replaced_algorithm(followed):
+    changes = fedavg(clients_per_round=2) | {'variants': {'fedprox': {'training': 'fedprox'}}}
+    return check(changes | ({'vary': {'training.clients_per_round': [2]}} if followed else {}))
+
+
+@case('failed_runs')
+def rule_that_raises(followed):
+    def average(vectors):
+        return vectors.mean(axis=0 if followed else 2)
+
+    run({'vary': {'training.aggregation': ['median', average]}})
+
+
+@case('earlier_edit')
+def edited_file(followed):
+    for rounds in 1, 2:
+        Path('study.yaml').write_text(yaml.safe_dump(scenario({'stop.rounds': rounds})))
+        bosphorus.run('study.yaml', progress=False)
+    bosphorus.load('runs/study', scenario='study.yaml' if followed else None)
+
+
 @case('callback_failed')
 def failing_callback(followed):
     run({}, callbacks=[lambda _: 1 / followed])
