@@ -52,6 +52,7 @@ EXAMPLE_FIGURES = {
 SCREENSHOTS = {
     'quickstart': (screenshots.cropped_report, FOLDER / 'quickstart.png'),
     'report': (screenshots.annotated_report, FOLDER / 'report.png'),
+    'paper-panels': (screenshots.paper_panels, FOLDER / 'paper-panels.png'),
     'replay': (screenshots.replay, FOLDER / 'replay.png'),
     **{
         name: (partial(screenshots.study_figures, *source), FOLDER / f'{name}.png')

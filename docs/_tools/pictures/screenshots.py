@@ -4,6 +4,7 @@ import re
 import shutil
 import subprocess
 import sys
+from contextlib import chdir
 from functools import cache
 
 from PIL import Image, ImageChops
@@ -77,6 +78,17 @@ def example_figures(page, name, rows, runs):
     """Return *rows* of figures from the report on the scenario that a *page* saves as *name*."""
     [block] = [block for block in blocks(DOCS / page) if block.directives.get('file') == name]
     return _figures(_report_on(block.code, runs / name), rows)
+
+
+def paper_panels(runs):
+    """Return the figure that the guide "Figures for a paper" draws."""
+    study, *steps = blocks(DOCS / 'guides' / 'figures.md')
+    (runs / 'study.yaml').write_text(study.code, encoding='utf-8')
+    names = {}
+    with chdir(runs):
+        exec('\n'.join(step.code for step in steps), names)  # noqa: S102
+    names['grid'].savefig(runs / 'panels.png', dpi=130)
+    return Image.open(runs / 'panels.png').convert('RGB')
 
 
 def replay(runs):
