@@ -52,21 +52,33 @@ def suits_any_peer(choice: Choice, sizes: Collection[int]) -> bool:
     return any(cap_f(choice, n) == choice for n in sizes)
 
 
+def plugin_without_limit(choice: Choice) -> Choice | None:
+    """Return a wrapped plug-in whose `f` has no known limit. Some, like IOS, take any value."""
+    return next((rule for rule in _plugins_with_f(choice) if not rule.properties.tolerance), None)
+
+
 def _own_f(rule: Choice) -> int:
     """Return a rule's `f`, unless it is a plug-in's option that can have another meaning."""
     f = rule.options.get('f')
-    if rule.is_custom and 'f' not in rule.catalogue.inferred_options(rule.entry):
+    if rule.is_custom and not _requires_f(rule):
         return 0
     return f if isinstance(f, int) else 0
 
 
 def _fits(choice: Choice, n: int) -> bool:
-    if not can_mix(choice, n):
-        return False
+    # A plug-in can declare a tolerance without checking its `f` against it.
+    declared = (rule for rule in _plugins_with_f(choice) if rule.properties.tolerance)
+    return can_mix(choice, n) and all(_own_f(rule) <= largest_f(rule, n) for rule in declared)
+
+
+def _plugins_with_f(choice: Choice) -> list[Choice]:
     rule = choice.properties.rule(**choice.options)
-    # A plug-in need not check its `f`, and would then trim all of its inputs.
-    plugins = [inner for inner in unwrap_rules(rule) if inner.is_custom] if rule else []
-    return all(_own_f(plugin) <= largest_f(plugin, n) for plugin in plugins)
+    rules = unwrap_rules(rule) if rule else []
+    return [inner for inner in rules if inner.is_custom and _requires_f(inner)]
+
+
+def _requires_f(rule: Choice) -> bool:
+    return 'f' in rule.catalogue.inferred_options(rule.entry)
 
 
 def _with_limit(rule: Choice, limit: int) -> Choice:

@@ -4,13 +4,14 @@ import numpy as np
 import pytest
 
 import bosphorus
-from bosphorus.plugin import algorithm
+from bosphorus.plugin import RuleProperties, algorithm
 
 pytestmark = [pytest.mark.slow, pytest.mark.filterwarnings('ignore')]
 
 CORE = 10  # peers of a complete graph, of which the first three attack
 
 
+@RuleProperties(tolerance=lambda n, **_: (n - 1) // 2)
 def own_trimmed_mean(vectors, *, f: int):
     return np.sort(vectors, axis=0)[f : len(vectors) - f].mean(axis=0)
 
@@ -85,6 +86,14 @@ def test_attackers_beyond_the_capped_f_are_reported(train):
     warning = warnings_of(train('trimmed_mean', attached_to=(0, 1), rounds=4))['tolerance_exceeded']
     assert 'up to 2 of 3' in warning
     assert 'denser `overlay`' in warning
+
+
+def test_a_plugin_without_a_tolerance_keeps_one_f_and_is_told_to_declare_it(train):
+    def undeclared(vectors, *, f: int):
+        assert f == 1
+        return own_trimmed_mean(vectors, f=f)
+
+    assert '@RuleProperties(tolerance=' in warnings_of(train(undeclared, rounds=2))['limit_reached']
 
 
 def test_an_f_that_suits_no_peer_is_rejected(train):
