@@ -17,27 +17,20 @@ LOSS_MARGIN: Final = 0.25
 
 
 def report_hidden_harm(board: Scoreboard) -> dict[str, float]:
-    """Return the scores in which an attacked run's last model is far worse, with a warning."""
+    """Warn and return the last model's scores, if one is far worse than the kept model's."""
     kept, last = board.evaluations.best, board.evaluations.latest
     if kept is None or board.keep != 'best':
         return {}
-    keys = [
-        key
-        for key in (main_score(kept.values), 'attack_success_rate')
-        if is_worse(key, last.values.get(key), kept.values.get(key), _margin(key))
-    ]
-    if keys:
-        key = keys[0]
-        value = last.values.get(key, nan)
-        warn(
-            f'The results are those of the best checkpoint, from round {kept.round}, whose '
-            f'{key.replace("_", " ")} is {kept.values[key]:.3f}. Under the attack, the run '
-            f'{f"ended at {value:.3f}" if isfinite(value) else "diverged"}. To score the last '
-            'model, set `learning.validation.keep: last`.',
-            kind='earlier_model_kept',
-        )
-    return {key: last.values.get(key, nan) for key in keys}
-
-
-def _margin(key: str) -> float:
-    return LOSS_MARGIN if key == 'test_loss' else MARGIN
+    keys = (main_score(kept.values), 'attack_success_rate')
+    scores = {key: last.values.get(key, nan) for key in keys if key in kept.values}
+    for key, value in scores.items():
+        if is_worse(key, value, kept.values[key], LOSS_MARGIN if key == 'test_loss' else MARGIN):
+            ending = f'ended at {value:.3f}' if isfinite(value) else 'diverged'
+            warn(
+                f'The results are those of the best checkpoint, from round {kept.round}, whose '
+                f'{key.replace("_", " ")} is {kept.values[key]:.3f}. Under the attack, the run '
+                f'{ending}. To score the last model, set `learning.validation.keep: last`.',
+                kind='earlier_model_kept',
+            )
+            return {key: value} | scores  # reports quote the first
+    return {}

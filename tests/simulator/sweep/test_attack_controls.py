@@ -193,6 +193,7 @@ def test_a_damaged_file_is_named_and_the_next_run_replaces_it(command, tmp_path)
     result = CliRunner().invoke(main, ['report', 'runs/study'])
     assert result.exit_code == 2
     assert '.controls.json' in result.output
+    assert '.controls.json' in CliRunner().invoke(main, ['verify', 'runs/study']).output
     assert 'undefended mean' in command(study())
 
 

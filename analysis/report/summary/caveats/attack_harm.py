@@ -9,6 +9,7 @@ from analysis.arrangement.attack_controls import ControlPair, Scores
 from analysis.arrangement.controls import NO_ATTACK
 from analysis.metrics.classes import has_backdoor, is_targeted
 from analysis.metrics.robustness import attacking_roles, byzantine
+from analysis.reading.load import Run
 from analysis.report.study import Study
 from analysis.report.summary.caveats.relevance import ignores_learning
 from analysis.report.summary.outcomes import Comparison
@@ -25,18 +26,22 @@ def attack_did_harm(study: Study, _: Sequence[Comparison]) -> Iterator[Phrase]:
     controls = study.attack_controls
     if not controls.pairs or controls.is_incomplete or ignores_learning(study):
         return
-    has_ended = any(role.get('until') for run in study.runs for role in attacking_roles(run))
-    if has_ended or any('last_scores' in run.manifest for run in study.runs):
-        return  # the final scores may omit the harm
-    if backdoors := [pair for pair in controls.pairs if has_backdoor(pair.runs[0])]:
+    unknown = [*filter(_may_omit_harm, study.runs)]
+    backdoors = [pair for pair in controls.pairs if has_backdoor(pair.runs[0])]
+    if backdoors and not any(map(has_backdoor, unknown)):
         yield from _failed_backdoors(study, backdoors)
     untargeted = [pair for pair in controls.pairs if not is_targeted(pair.runs[0])]
-    if untargeted and not _did_harm(study, untargeted):
+    if untargeted and all(map(is_targeted, unknown)) and not _did_harm(study, untargeted):
         yield compose(
             '{} harms neither the undefended mean nor any variant in the first seed, so the '
             'results say little about robustness; use a stronger attack or more attackers',
             'untargeted poisoning' if len(untargeted) < len(controls.pairs) else 'the attack',
         )
+
+
+def _may_omit_harm(run: Run) -> bool:
+    """Return whether a run's scores are from before an attack took effect, or after it ended."""
+    return 'last_scores' in run.manifest or any(role.get('until') for role in attacking_roles(run))
 
 
 def _failed_backdoors(study: Study, pairs: Sequence[ControlPair]) -> Iterator[Phrase]:
@@ -90,13 +95,15 @@ def hidden_harm_notice(study: Study) -> Phrase:
     runs = [run for run in study.runs if run.manifest.get('last_scores')]
     if not runs:
         return EMPTY
-    groups = [group for group in study.groups if not {*runs}.isdisjoint(group.runs)]
+    design = study.design
+    harmed = {variant for (variant, _), group in design.cells.items() if {*runs} & {*group.runs}}
+    names = [as_name(design.variants[variant]) for variant in sorted(harmed)]
     summary = runs[0].summary
     key, last = next(iter(runs[0].manifest['last_scores'].items()))
     return compose(
         "the best checkpoint hides the attack's harm{}: {} run reports {} {} from round {}, but "
         '{}. Set `learning.validation.keep: last`',
-        compose(' to {}', join_few([*map(as_name, groups)], 2)) if study.groups[1:] else EMPTY,
+        compose(' to {}', join_few(names, 2)) if design.variants[1:] else EMPTY,
         'one' if study.runs[1:] else 'the',
         key.replace('_', ' '),
         f'{summary[key]:.3f}',
