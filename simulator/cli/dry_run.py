@@ -1,23 +1,25 @@
-"""`bosphorus run --dry-run`: list the planned runs with their estimated runtime and disk usage."""
+"""`bosphorus run --dry-run`: list the planned runs with their estimated time, memory and disk."""
 
 from __future__ import annotations
 
 import json
-from collections.abc import Sequence
+from collections.abc import Iterator, Sequence
+from contextlib import contextmanager
 from pathlib import Path
+from threading import Timer
 from typing import TYPE_CHECKING, Any, NamedTuple
 
 import click
 
-from simulator.cli.tables import show_memory
-
 if TYPE_CHECKING:
-    from simulator.scenario import RunSpec, Scenario
+    from simulator.scenario import RunSpec
     from simulator.sweep import Job
     from simulator.sweep.estimate import Estimate
+    from simulator.sweep.resources import Resources
 
 
 MAX_SHOWN = 40
+SILENT_SECONDS = 5.0  # a longer trial announces itself
 
 
 class _Phase(NamedTuple):
@@ -44,8 +46,9 @@ def show_plan(
     *,
     as_json: bool,
     trials: Sequence[tuple[int, float]] = (),
+    is_local: bool = True,
 ) -> None:
-    """Print the planned runs with their estimated runtime and disk usage.
+    """Print the planned runs with their estimated runtime, memory and disk usage.
 
     Nothing is stored. Finished runs are excluded from the estimates. For the others, one run per
     configuration is started and stopped after a second or two. The time of a search trial is the
@@ -60,28 +63,33 @@ def show_plan(
     as_json : bool
     trials : sequence of (int, float)
         The result of `trials_of`.
+    is_local : bool
+        Whether the runs must fit on this machine.
     """
-    from simulator.runner import execute
-    from simulator.sweep.estimate import estimate, total_seconds
+    from simulator.sweep.estimate import total_seconds
+    from simulator.sweep.fit import StudyNeeds, rough_bytes
     from simulator.sweep.launch import is_finished
 
     todo = [job for job in jobs if not is_finished(job)]
-    estimates = dict(zip([job.folder for job in todo], estimate(todo, execute), strict=True))
+    estimates, resources = _estimate_all(todo)
     phases = _phases(todo, estimates, processes)
     seconds = _sum([total_seconds(phase.estimates, phase.processes) for phase in phases])
-    disk = _sum([run.bytes for run in estimates.values()])
+    at_once = max(phase.processes for phase in phases)
+    needs = StudyNeeds(resources, at_once, todo[0].folder if todo else Path())
+    disk = None if any(run.bytes is None for run in estimates.values()) else needs.disk
+    for message in needs.warnings() if is_local else ():
+        click.echo(f'warning: {message}', err=True)
     if as_json:
         runs = [_describe_job(job, estimates.get(job.folder)) for job in jobs]
         plan = {'runs': runs, 'seconds': seconds, 'bytes': disk, 'trials': _count(trials)}
-        click.echo(json.dumps(plan))
+        click.echo(json.dumps(plan | {'memory': needs.memory}))
         return
     _show(jobs, estimates)
-    scenarios = {(job.identity.scenario, job.identity.variant): job.spec.scenario for job in todo}
-    show_memory([_message_memory(scenario) for scenario in scenarios.values()])
     done = len(jobs) - len(todo)
     click.echo(
         f'{len(jobs)} runs, {done} already finished; about {_time(seconds)} in '
-        f'{_describe_processes(phases)}, {_size(disk)} on disk'
+        f'{_describe_processes(phases)}, {rough_bytes(needs.memory)} of memory, '
+        f'{_size(disk)} on disk'
     )
 
     if trials:
@@ -93,6 +101,59 @@ def show_plan(
             f'plus {_count(trials)} search trials, equivalent to about '
             f'{full_runs:.3g} runs ({_time(trial_seconds)}), {_size(trial_bytes)} on disk'
         )
+
+
+def _estimate_all(jobs: Sequence[Job]) -> tuple[dict[Path, Estimate], list[Resources]]:
+    """Return the cost of each job by its folder, including its snapshots, and each job's needs."""
+    from simulator.host.memory import total_memory
+    from simulator.scenario.build.setup import build_setup
+    from simulator.sweep.estimate import Estimate, estimate
+    from simulator.sweep.resources import run_resources
+    from simulator.sweep.workload import GradientTimer, has_long_rounds
+
+    predicted: dict[str, Resources] = {}
+    measured: dict[str, Estimate] = {}
+    timer = GradientTimer()
+    for configuration, job in {job.configuration: job for job in jobs}.items():
+        with _announcing(job.spec, 'its dataset and model'):
+            setup = build_setup(job.spec.scenario)
+            predicted[configuration] = run_resources(setup)
+            if predicted[configuration].process_memory > total_memory():
+                measured[configuration] = Estimate(None, 0.0)  # a trial would exhaust the memory
+            elif has_long_rounds(setup):  # their traces are small next to the model
+                measured[configuration] = Estimate(timer.run_seconds(setup), 0.0)
+            del setup  # its dataset would count as memory of the trials
+    tried = [job for job in jobs if job.configuration not in measured]
+    for job, trial in zip(tried, estimate(tried, _execute_announced), strict=True):
+        measured[job.configuration] = trial
+    estimates = {}
+    resources = []
+    for job in jobs:
+        trial = measured[job.configuration]
+        resources.append(run := predicted[job.configuration].after_trial(trial))
+        disk = None if trial.bytes is None else run.disk
+        estimates[job.folder] = Estimate(trial.seconds, disk, run.process_memory)
+    return estimates, resources
+
+
+def _execute_announced(spec: RunSpec, folder: Path, **callbacks: Any) -> dict[str, Any]:
+    from simulator.runner import execute
+
+    with _announcing(spec, 'the first evaluation and two rounds of a trial run'):
+        return execute(spec, folder, **callbacks)
+
+
+@contextmanager
+def _announcing(spec: RunSpec, awaited: str) -> Iterator[None]:
+    """Print what a `with` block is waiting for, if it takes long."""
+    message = f'{spec.variant or spec.scenario.name}: waiting for {awaited} ...'
+    timer = Timer(SILENT_SECONDS, click.echo, [message], {'err': True})
+    timer.start()
+    try:
+        yield
+    finally:
+        timer.cancel()
+        timer.join()
 
 
 def _phases(
@@ -134,15 +195,6 @@ def _cpu_processes(jobs: Sequence[Job], estimates: Sequence[Estimate]) -> int:
     return useful_processes(len(jobs), Duration(mean, mean), limit, forks=expects_fork(jobs))
 
 
-def _message_memory(scenario: Scenario) -> float:
-    from simulator.scenario.build.predictions import predict_metrics
-    from simulator.scenario.build.setup import build_run_info
-    from simulator.scenario.checks.errors.lower_bounds import message_memory
-
-    info = build_run_info(scenario)
-    return message_memory(scenario, info, predict_metrics(scenario, info))
-
-
 def _count(trials: Sequence[tuple[int, float]]) -> int:
     return sum(count for count, _ in trials)
 
@@ -154,15 +206,17 @@ def _show(jobs: Sequence[Job], estimates: dict[Path, Estimate]) -> None:
     rows = []
     for job in jobs[:MAX_SHOWN]:
         cost = estimates.get(job.folder)
-        cells = ['already finished', '', ''] if cost is None else ['pending', *_cells(cost)]
+        cells = ['already finished', '', '', ''] if cost is None else ['pending', *_cells(cost)]
         rows.append([job.identity.scenario, label(job), job.identity.id, *cells])
-    show_table(['scenario', 'run', 'id', 'state', 'time', 'disk'], rows)
+    show_table(['scenario', 'run', 'id', 'state', 'time', 'memory', 'disk'], rows)
     if len(jobs) > MAX_SHOWN:
         click.echo(f'... and {len(jobs) - MAX_SHOWN} more')
 
 
 def _cells(cost: Estimate) -> list[str]:
-    return [_time(cost.seconds), _size(cost.bytes)]
+    from simulator.sweep.fit import rough_bytes
+
+    return [_time(cost.seconds), rough_bytes(cost.memory), _size(cost.bytes)]
 
 
 def _describe_job(job: Job, cost: Estimate | None) -> dict[str, Any]:
@@ -171,6 +225,7 @@ def _describe_job(job: Job, cost: Estimate | None) -> dict[str, Any]:
         'finished': cost is None,
         'seconds': cost.seconds if cost else None,
         'bytes': cost.bytes if cost else None,
+        'memory': cost.memory if cost else None,
     }
 
 

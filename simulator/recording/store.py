@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import shutil
 import sqlite3
 import zlib
 from collections.abc import Iterable, Iterator, Mapping, Sequence
@@ -14,6 +13,7 @@ from typing import Any, NamedTuple
 
 import numpy as np
 
+from simulator.host.disk import free_disk
 from simulator.recording.encoding import decode, split_arrays
 from simulator.recording.lock import has_record_locks
 from simulator.units import Bytes, format_quantity
@@ -23,7 +23,7 @@ STORE = 'resume.db'
 
 _PAGE_BYTES = 4096
 _PART_BYTES = 2**20  # SQLite copies a row twice in memory, and rejects one of more than 1 GB
-_LARGE_BYTES = 256e6  # a smaller store is overwritten in about a second
+LARGE_BYTES = 256e6  # a smaller store is overwritten in about a second
 _LOCK_SECONDS = 60.0  # another run may be copying the file
 _SHRINKS, _KEEPS_FREE_PAGES = 1, 2  # values of SQLite's `auto_vacuum`
 _NO_SPACE = sqlite3.SQLITE_FULL, sqlite3.SQLITE_IOERR_WRITE  # a quota gives the second
@@ -150,7 +150,7 @@ class Store:
         added_bytes, limit = sum(item.size for item in items), self.space.limit
         if added_bytes > limit:
             raise StoreFullError(f'{STORE} has reached its size limit')
-        doubles = self.space.may_double and max(self.size, added_bytes) > _LARGE_BYTES
+        doubles = self.space.may_double and max(self.size, added_bytes) > LARGE_BYTES
         try:
             connection = self._connect(create=True)
             self._check_disk(added_bytes)
@@ -255,23 +255,15 @@ class Store:
         [(free_pages,)] = self._connect().execute('PRAGMA freelist_count').fetchall()
         new_bytes = 1.01 * added_bytes - free_pages * _PAGE_BYTES  # 1 % for SQLite's own data
         needed = new_bytes + min(new_bytes, self.space.reserve)
-        if (free := self._free_bytes()) < needed:
+        if (free := free_disk(self.path.parent)) < needed:
             raise DiskFullError(
                 f'{STORE} needs {format_size(needed)} of free disk space, but there is '
                 f'{format_size(free)}'
             )
 
-    def _free_bytes(self) -> float:
-        """Return the free space of the disk, or infinity if the file system does not report it."""
-        try:
-            usage = shutil.disk_usage(self.path.parent)
-        except OSError:
-            return inf
-        return usage.free if usage.total else inf
-
     def _has_reached(self, limit: float, added_bytes: float) -> bool:
         """Return whether *limit* has stopped a write, and not the disk or a quota."""
-        return self.size + min(added_bytes, self._free_bytes()) > limit
+        return self.size + min(added_bytes, free_disk(self.path.parent)) > limit
 
 
 def format_size(size: float) -> str:

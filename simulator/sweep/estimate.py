@@ -12,13 +12,17 @@ from typing import NamedTuple
 
 from simulator.diagnostics.device_errors import device_advice
 from simulator.diagnostics.errors import BosphorusError
+from simulator.host.memory import peak_memory
 from simulator.recording import Progress, RunFolder
 from simulator.recording.folder import reason
+from simulator.recording.store import STORE
 from simulator.sweep.job import Execute, Job
 from simulator.sweep.single_job import one_thread
 
 MAX_TRIALS = 24
 """Maximum number of configurations to try. The others reuse the preceding estimate."""
+LONG_SECONDS = 600.0
+"""Duration of a run next to which imports and compilation do not matter."""
 
 
 class Estimate(NamedTuple):
@@ -29,11 +33,14 @@ class Estimate(NamedTuple):
     seconds : float, optional
         Wall time, or None if the run does not report its progress.
     bytes : float, optional
-        Disk space.
+        Disk space without the model and the snapshots.
+    memory : float
+        The peak memory of this process if the trial has raised it, and otherwise 0.
     """
 
     seconds: float | None
     bytes: float | None
+    memory: float = 0.0
 
 
 class TrialTimeout(BaseException):
@@ -87,6 +94,7 @@ def trial(job: Job, execute: Execute, patience: float = 1.5) -> Estimate:
         If the run fails.
     """
     gauge = Gauge(patience)
+    earlier_peak = peak_memory()
     with tempfile.TemporaryDirectory() as place:
         folder = Path(place) / 'run'
         ended = False
@@ -98,11 +106,27 @@ def trial(job: Job, execute: Execute, patience: float = 1.5) -> Estimate:
                     raise BosphorusError(reason(error)) from error
                 raise
             ended = True
-        written = sum(path.stat().st_size for path in folder.rglob('*') if path.is_file())
+        fixed, growing = _written_bytes(folder)
+    memory = peak if (peak := peak_memory()) > earlier_peak else 0.0
     if ended:
-        return Estimate(monotonic() - gauge.started, written)
+        return Estimate(monotonic() - gauge.started, fixed + growing, memory)
     share = gauge.last[1] if gauge.last else 0.0
-    return Estimate(gauge.whole(), written / share if share else None)
+    return Estimate(gauge.whole(), fixed + growing / share if share else None, memory)
+
+
+def _written_bytes(folder: Path) -> tuple[int, int]:
+    """Return the bytes of a run's folder that are written once, and those that grow with it."""
+    fixed = growing = 0
+    for path in folder.rglob('*'):
+        if not path.is_file() or path.name in (STORE, 'model.npz'):
+            continue
+        size = path.stat().st_size
+        constant = size if path.suffix in ('.json', '.yaml') else 0
+        if path.suffix == '.parquet':  # it ends with the length of its schema and a magic number
+            constant = min(size, int.from_bytes(path.read_bytes()[-8:-4], 'little'))
+        fixed += constant
+        growing += size - constant
+    return fixed, growing
 
 
 def estimate(jobs: Sequence[Job], execute: Execute, patience: float = 1.5) -> list[Estimate]:
@@ -125,9 +149,11 @@ def estimate(jobs: Sequence[Job], execute: Execute, patience: float = 1.5) -> li
             estimates[configuration] = estimates[configurations[number - number % step]]
             continue
         job = next(job for job in jobs if job.configuration == configuration)
-        if not estimates:  # a warm-up keeps imports out of the first estimate
-            trial(job, execute, patience)
-        estimates[configuration] = trial(job, execute, patience)
+        measured = trial(job, execute, patience)
+        if not estimates and (measured.seconds or 0.0) < LONG_SECONDS:
+            # A second trial keeps imports and compilation out of the first estimate.
+            measured = trial(job, execute, patience)._replace(memory=measured.memory)
+        estimates[configuration] = measured
     return [estimates[job.configuration] for job in jobs]
 
 

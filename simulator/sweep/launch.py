@@ -29,7 +29,6 @@ if TYPE_CHECKING:
     from simulator.signatures import Plugin
 
 
-_MODEL_COPIES = 4  # per node: parameters, gradient, and the messages sent and received
 _DECLINED = (
     'Some runs were executed in this process, because worker processes loaded different code or '
     'data for their components. Each process imports your script again, so a global variable '
@@ -199,24 +198,15 @@ def _prepare_worker(files: Sequence[Path], functions: Sequence[Any]) -> Iterator
 
 
 def run_memory(jobs: Sequence[Job]) -> float:
-    """Estimate the peak memory of the largest job, in bytes.
-
-    The estimate covers messages, model copies and input files.
-    """
-    from simulator.scenario.build.predictions import predict_metrics
-    from simulator.scenario.build.setup import build_run_info
-    from simulator.scenario.checks.errors.lower_bounds import message_memory
+    """Estimate the peak memory of the largest job and its input files, without the libraries."""
+    from simulator.scenario.build.setup import build_setup
     from simulator.scenario.inputs import input_files
+    from simulator.sweep.resources import run_resources
 
     largest = 0.0
     for job in {job.configuration: job for job in jobs}.values():
-        scenario = job.spec.scenario
-        info = build_run_info(scenario)
-        messages = message_memory(scenario, info, predict_metrics(scenario, info))
-        copies = (info.workers + info.servers) * (_MODEL_COPIES + info.moments)
-        models = 4 * (info.parameters or 0) * copies
         inputs = sum(file.stat().st_size for file in input_files(job.spec.resolved))
-        largest = max(largest, messages + models + inputs)
+        largest = max(largest, run_resources(build_setup(job.spec.scenario)).memory + inputs)
     return largest
 
 

@@ -64,7 +64,7 @@ def clock(monkeypatch):
     for name in ('snapshots.monotonic', 'snapshots.process_time', 'resumption.monotonic'):
         monkeypatch.setattr(f'simulator.resume.{name}', lambda: clock.now)
     monkeypatch.setattr(limit, 'DEFAULT_GROWTH', GROWTH)
-    monkeypatch.setattr(store, '_LARGE_BYTES', GROWTH / 8)
+    monkeypatch.setattr(store, 'LARGE_BYTES', GROWTH / 8)
     monkeypatch.setattr(store, '_PART_BYTES', 50_000)
     return clock
 

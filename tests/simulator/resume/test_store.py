@@ -15,7 +15,7 @@ PART = 2**20
 
 @pytest.fixture
 def store(tmp_path, monkeypatch):
-    monkeypatch.setattr(store_module, '_LARGE_BYTES', PART)
+    monkeypatch.setattr(store_module, 'LARGE_BYTES', PART)
     with closing(Store(tmp_path / STORE)) as opened:
         yield opened
 

@@ -1,0 +1,119 @@
+"""Add up the needs of a study's runs, and warn if they exceed this machine's memory or disks."""
+
+from __future__ import annotations
+
+import os
+import tempfile
+from collections.abc import Iterable, Iterator, Sequence
+from dataclasses import dataclass
+from heapq import nlargest
+from math import ceil, inf
+from pathlib import Path
+
+from simulator.host.disk import free_disk
+from simulator.host.memory import total_memory
+from simulator.sweep.parallelism import MEMORY_FRACTION
+from simulator.sweep.resources import Resources
+from simulator.units import format_bytes
+
+
+@dataclass(frozen=True)
+class StudyNeeds:
+    """The peak needs in bytes, if *processes* of the *runs* write into the folder *out* at once."""
+
+    runs: Sequence[Resources]
+    processes: int
+    out: Path
+
+    @property
+    def memory(self) -> float:
+        """The memory of all processes."""
+        return self._at_once(run.process_memory for run in self.runs)
+
+    @property
+    def disk(self) -> float:
+        """The results, the snapshots and the temporary files."""
+        return sum(run.results for run in self.runs) + self._snapshots + self._offloaded
+
+    @property
+    def _snapshots(self) -> float:
+        kept = sum(run.snapshot for run in self.runs if run.snapshot <= run.max_kept)
+        return kept + self._at_once(
+            run.snapshot for run in self.runs if run.snapshot > run.max_kept
+        )
+
+    @property
+    def _offloaded(self) -> float:
+        return self._at_once(run.offloaded for run in self.runs)
+
+    def _at_once(self, sizes: Iterable[float]) -> float:
+        return sum(nlargest(self.processes, sizes))
+
+    def describe_machine(self) -> str:
+        """Return what this machine has."""
+        memory, disk = rough_bytes(total_memory()), rough_bytes(_free_disk(self.out))
+        return f'{memory} of memory and {disk} of free disk space'
+
+    def warnings(self) -> Iterator[str]:
+        """Yield a message with a remedy for each resource that is too small."""
+        if self.memory > (available := total_memory()):
+            yield (
+                f'The study needs about {rough_bytes(self.memory)} of memory, but this machine has '
+                f'{rough_bytes(available)}. {self._memory_remedy(available)}'
+            )
+        temporary = Path(tempfile.gettempdir())
+        needed = self.disk
+        offloaded = self._offloaded
+        if offloaded > (free := _free_disk(temporary)):
+            yield (
+                f'Idle clients need about {rough_bytes(offloaded)} in {temporary}, which has '
+                f'{rough_bytes(free)} free. Set `TMPDIR` to a folder on a larger disk.'
+            )
+        if offloaded > free or temporary.stat().st_dev != _existing(self.out).stat().st_dev:
+            needed -= offloaded
+        if needed > (free := _free_disk(self.out)):
+            fits_without = needed - self._snapshots <= free
+            remedy = ', or turn off snapshots with `--set resume=false`' if fits_without else ''
+            yield (
+                f'The study needs about {rough_bytes(needed)} of disk space, but '
+                f'{rough_bytes(free)} is free. Run it with `--out` on a larger disk{remedy}.'
+            )
+
+    def _memory_remedy(self, available: float) -> str:
+        run = max(self.runs, key=lambda run: run.process_memory)
+        budget = MEMORY_FRACTION * available
+        if run.process_memory <= available:
+            return f'Use `--jobs {max(1, int(budget / run.process_memory))}`.'
+        remedies = {
+            run.data: 'Use a dataset that is {} times smaller, or one that is read on demand.',
+            run.activations: 'Divide `learning.batch_size` by {}, and make up for it with '
+            '`learning.gradient_accumulation_steps`.',
+            run.vectors: 'Use fewer workers, or a model with {} times fewer parameters. '
+            '`learning.simulate_as` keeps the time and traffic of the large one.',
+        }
+        largest = max(remedies)
+        room = budget - (run.process_memory - largest)
+        if room <= 0:
+            return 'Use a machine with more memory, or reduce the workers, model and dataset.'
+        remedy = remedies[largest].format(ceil(largest / room))
+        return f'{remedy} Also use `--jobs 1`.' if self.processes > 1 else remedy
+
+
+def rough_bytes(size: float) -> str:
+    """Format a size with two significant digits.
+
+    Examples
+    --------
+    >>> rough_bytes(1_234_567)
+    '1.2 MB'
+    """
+    return format_bytes(float(f'{size:.2g}')) if size < inf else 'an unknown amount'
+
+
+def _existing(folder: Path) -> Path:
+    folder = folder.absolute()
+    return next(path for path in (folder, *folder.parents, Path.cwd()) if os.access(path, os.F_OK))
+
+
+def _free_disk(folder: Path) -> float:
+    return free_disk(_existing(folder))

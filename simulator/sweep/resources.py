@@ -1,0 +1,174 @@
+"""Estimate the memory and disk space that a run needs on this machine, without starting it.
+
+`training/footprint/memory.py` describes the simulated devices instead. The simulator shares equal
+vectors between nodes, and holds those of all nodes at once.
+"""
+
+from __future__ import annotations
+
+import sys
+from collections.abc import Mapping
+from typing import NamedTuple
+
+import numpy as np
+
+from simulator.host.threads import available_cores
+from simulator.learning.profiles.profile import profile_of
+from simulator.recording.store import LARGE_BYTES
+from simulator.resume.limit import DEFAULT_GROWTH
+from simulator.resume.snapshots import KEPT_FRACTION, MIN_CPU_SECONDS
+from simulator.scenario.build.predictions import predict_metrics
+from simulator.scenario.build.setup import LearningSetup, RunSetup
+from simulator.scenario.checks.errors.lower_bounds import message_memory
+from simulator.scenario.schema import Scenario
+from simulator.scenario.sections.resume import Resume
+from simulator.sweep.estimate import Estimate
+from simulator.sweep.workload import Workload, workload_of
+from simulator.training.run_info import ELEMENT, RunInfo
+from simulator.training.runtime.lazy.offload import MEMORY_BUDGET
+
+LIBRARY_BYTES = 300e6
+TORCH_BYTES = 250e6
+# Model-sized vectors, fitted to the runs in tests/benchmarks/test_resource_estimate.py.
+SHARED_IN_MEMORY = 15  # the global model, its evaluation and the temporaries of a step
+SHARED_IN_SNAPSHOT = 4
+PER_ACTIVE_WORKER = 2.5
+PER_OWN_MODEL = 3.0
+# A large store receives the next snapshot before it drops the last one, so it holds one or two.
+SNAPSHOTS_PER_LARGE_STORE = 1.5
+
+
+class Resources(NamedTuple):
+    """The peak needs of one run, in bytes.
+
+    Attributes
+    ----------
+    messages, vectors, data, activations : float
+        The parts of its memory. *vectors* is everything that grows with the model's size.
+    results : float
+        The model and the traces, as far as they are known.
+    snapshot, max_kept : float
+        The size of `resume.db`, and the size up to which a finished run keeps that file.
+    offloaded : float
+        The vectors of idle clients in the temporary folder.
+    first_snapshot : float
+        The seconds after which the run saves a snapshot.
+    """
+
+    messages: float = 0.0
+    vectors: float = 0.0
+    data: float = 0.0
+    activations: float = 0.0
+    results: float = 0.0
+    snapshot: float = 0.0
+    max_kept: float = 0.0
+    offloaded: float = 0.0
+    first_snapshot: float = 0.0
+
+    @property
+    def memory(self) -> float:
+        """The memory without the libraries."""
+        return self.messages + self.vectors + self.data + self.activations
+
+    @property
+    def process_memory(self) -> float:
+        """The memory of a process that executes the run. Checking it has imported its libraries."""
+        return self.memory + LIBRARY_BYTES + TORCH_BYTES * bool(sys.modules.get('torch'))
+
+    @property
+    def disk(self) -> float:
+        """The disk space while the run lasts."""
+        return self.results + self.snapshot + self.offloaded
+
+    def after_trial(self, trial: Estimate) -> Resources:
+        """Add the traces of a trial run, and memory that no component has declared."""
+        is_short = trial.seconds is not None and trial.seconds < self.first_snapshot
+        return self._replace(
+            vectors=self.vectors + max(0.0, trial.memory - self.process_memory),
+            results=self.results + (trial.bytes or 0.0),
+            snapshot=0.0 if is_short else self.snapshot,
+        )
+
+
+class _Vectors(NamedTuple):
+    """Numbers of model-sized vectors."""
+
+    in_memory: float
+    in_snapshot: float
+    offloaded: float = 0.0
+
+
+def run_resources(setup: RunSetup, predictions: Mapping[str, float] | None = None) -> Resources:
+    """Estimate a run's needs. Pass the result of `predict_metrics` if it is known."""
+    scenario, info = setup.scenario, setup.info
+    if predictions is None:
+        predictions = predict_metrics(scenario, info)
+    messages = message_memory(scenario, info, predictions)
+    if scenario.timing_only or (learning := setup.learning) is None:
+        return Resources(messages)
+    workload = workload_of(setup)
+    vectors = _count_vectors(scenario, info, workload)
+    size = ELEMENT * learning.model.dimension
+    profile = profile_of(learning.model, info.inputs)
+    resume = scenario.resume if isinstance(scenario.resume, Resume) else Resume()
+    threads = min(available_cores(), workload.active_workers)
+    return Resources(
+        messages,
+        vectors=vectors.in_memory * size + ELEMENT * profile.frozen,
+        data=_data_bytes(learning),
+        activations=ELEMENT * profile.kept * workload.batch_size * threads,
+        results=size,
+        snapshot=0
+        if scenario.resume is False
+        else _store_bytes(vectors.in_snapshot * size, resume),
+        max_kept=KEPT_FRACTION * (resume.limit or DEFAULT_GROWTH),
+        offloaded=max(0.0, vectors.offloaded * size - MEMORY_BUDGET),
+        first_snapshot=min(MIN_CPU_SECONDS, resume.every or MIN_CPU_SECONDS),
+    )
+
+
+def _count_vectors(scenario: Scenario, info: RunInfo, workload: Workload) -> _Vectors:
+    properties, options = scenario.training.properties, scenario.training.options
+    active = workload.active_workers
+    shared = SHARED_IN_MEMORY + info.moments
+    if properties.splits_model:
+        return _Vectors(shared + PER_ACTIVE_WORKER * active, 0)
+    holdings = {holding.who: holding.bytes for holding in properties.memory(info, **options)}
+    worker = holdings.get('each worker', {})
+    state = _declared_state(worker, info, is_compressed=bool(options.get('compression')))
+    if properties.federated:
+        saved = state * workload.sampled_workers
+        in_memory = shared + (PER_ACTIVE_WORKER + state) * active + saved
+        return _Vectors(in_memory, SHARED_IN_SNAPSHOT + saved, saved - state * active)
+    has_one_model = 'each server' in holdings or properties.model_copies == 'same'
+    if not has_one_model:
+        has_one_model = not worker.get('received vectors')  # as with a plug-in's all-reduce
+    if not (has_one_model and properties.sends_gradients(**options)):
+        state += PER_OWN_MODEL + info.moments
+    return _Vectors(
+        shared + (PER_ACTIVE_WORKER + state) * active, SHARED_IN_SNAPSHOT + (1 + state) * active
+    )
+
+
+def _declared_state(worker: Mapping[str, float], info: RunInfo, *, is_compressed: bool) -> float:
+    """Return the vectors that a worker keeps between rounds, besides its model and optimizer."""
+    size = ELEMENT * (info.profile.parameters or info.parameters or 1)
+    state = worker.get('algorithm state', 0.0)
+    if is_compressed:  # the simulator holds a peer's public copy once, not once per neighbor
+        state = max(0.0, state - worker.get('received vectors', 0.0))
+    # A compressed message is kept together with its decoded values.
+    return (state + worker.get('error feedback and momentum', 0.0)) / size + 2 * is_compressed
+
+
+def _data_bytes(learning: LearningSetup) -> float:
+    """Return the size of the samples in memory, which leaves out those that are read on demand."""
+    data = learning.data
+    splits = [split for split in (data.train, data.validation, data.test) if split is not None]
+    arrays = {id(array): array for split in splits for array in split}
+    return sum(array.nbytes for array in arrays.values() if isinstance(array, np.ndarray))
+
+
+def _store_bytes(snapshot: float, resume: Resume) -> float:
+    if resume.limit is not None:
+        return min(snapshot, resume.limit)
+    return snapshot * SNAPSHOTS_PER_LARGE_STORE if snapshot > LARGE_BYTES else snapshot
