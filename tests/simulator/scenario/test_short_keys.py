@@ -2,6 +2,7 @@
 
 import json
 
+import networkx as nx
 import pytest
 
 import bosphorus
@@ -72,6 +73,7 @@ KEYS = [
 ]
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(('sections', 'pattern', 'values'), KEYS, ids=[key for _, key, _ in KEYS])
 def test_vary_set_and_search_give_the_runs_of_the_full_key(sections, pattern, values):
     parts = pattern.replace(')', '(').split('(')
@@ -100,6 +102,16 @@ def test_a_default_component_keeps_its_other_options():
     [spec] = load(['training.outer_optimizer.lr=0.5'], training='diloco')
     options = spec.resolved['training']['diloco']['outer_optimizer']['sgd']
     assert (options['lr'], options['momentum'], options['nesterov']) == (0.5, 0.9, True)
+    [spec] = load(['training.outer_optimizer.weight_decay=0.1'], training='sparse_loco')
+    assert spec.resolved['training']['sparse_loco']['outer_optimizer']['sgd']['lr'] == 1
+
+
+@pytest.mark.parametrize('name', ['nesterov', 'sgd'])
+def test_a_search_keeps_the_other_options_of_a_default_component(name):
+    key = f'training.diloco.outer_optimizer.{name}.momentum'
+    [spec] = load(training='diloco', search={'over': {key: [0.5, 0.6]}})
+    tried = [run['training']['diloco']['outer_optimizer']['sgd'] for run in resolved(trials(spec))]
+    assert {(sgd['lr'], sgd['momentum']) for sgd in tried} == {(0.7, 0.5), (0.7, 0.6)}
 
 
 def test_the_name_of_a_component_wins_over_an_option():
@@ -284,7 +296,7 @@ def run(tmp_path):
 @pytest.mark.slow
 def test_a_swept_graph_reaches_a_plugin_and_is_a_condition(run):
     variants = algorithms('gossip', 'all_reduce', own=own_gossip)
-    results = run(variants=variants, vary={'training.overlay': ['ring', 'line']})
+    results = run(variants=variants, vary={'training.overlay': ['ring', nx.path_graph(8)]})
     totals = results.totals()
     assert [column for column in totals if '.' in column] == ['training.overlay']
     for name in 'gossip', 'own':  # a message per round, edge and direction
@@ -329,6 +341,21 @@ def test_an_override_of_a_later_command_is_one_column(run, tmp_path):
     totals = bosphorus.load(tmp_path).totals()
     assert [column for column in totals if '.' in column] == ['training.local_steps']
     assert [*totals.samples] == [*totals['training.local_steps'] * 3 * 8 * 32]
+
+
+def first_row(rows):
+    return rows[0]
+
+
+def keep_own(own, received, weights):
+    return own
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize(('name', 'rule'), [('fedavg', first_row), ('gossip', keep_own)])
+def test_a_short_key_takes_a_function(run, name, rule):
+    full = run({f'training.{name}.aggregation': rule}, training=name)
+    assert run({'training.aggregation': rule}, training=name).folders == full.folders
 
 
 @pytest.mark.slow
