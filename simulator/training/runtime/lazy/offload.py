@@ -8,12 +8,10 @@ loads them only if they are read.
 
 from __future__ import annotations
 
-import gc
 import mmap
 import tempfile
 import weakref
-from collections.abc import Callable, Iterable, Iterator, Sequence
-from types import GeneratorType
+from collections.abc import Callable, Iterable, Sequence
 from typing import IO, Any
 
 import numpy as np
@@ -21,14 +19,12 @@ import numpy as np
 from simulator.learning.arrays import Floats
 from simulator.training.progress.monitors import Monitor
 from simulator.training.runtime.execution.state import NodeState
+from simulator.training.runtime.lazy.held_vectors import held_vectors
 from simulator.training.runtime.lazy.optimizers import ExtendedState
-from simulator.training.runtime.lazy.vectors import DONE, FUSED, Contribution, Vector
-from simulator.training.runtime.messaging.messages import Message, message_payload
+from simulator.training.runtime.lazy.vectors import DONE, Contribution
 
 MEMORY_BUDGET = 16 * 2**20  # bytes of models that idle clients may keep in memory
 SEGMENT_BYTES = 256 * 2**20
-MAX_DEPTH = 4  # maximum nesting depth of the containers that are searched for vectors
-MAX_ITEMS = 1000  # longer sequences, such as node.workers, are not searched
 
 
 class ArrayFile:
@@ -104,10 +100,8 @@ class IdleClients(Monitor):
         self._in_memory = dict.fromkeys(idle[excess:]) | active
 
     def _offload(self, node: NodeState) -> None:
-        stores = node.memory, node.disk, node.outgoing, node.optimizer_states
-        roots = [*self._generators_of(node), *stores, node.model, node.personal_model]
         try:
-            for vector in _vectors_in(roots, MAX_DEPTH):
+            for vector in held_vectors(node, self._generators_of(node)):
                 if vector.level == DONE:
                     vector.result = self._offloaded(vector.result)
         except OSError:  # for example, the disk is full; keep everything in memory
@@ -122,25 +116,3 @@ class IdleClients(Monitor):
         if isinstance(value, tuple) and hasattr(value, '_fields'):  # optimizer or compressor state
             return type(value)(*map(self._offloaded, value))
         return value
-
-
-def _vectors_in(objects: Iterable[Any], depth: int) -> Iterator[Vector]:
-    """Recursively yield the vectors that are reachable from *objects*.
-
-    The search covers the local variables of generators, messages and built-in containers.
-    """
-    for item in objects:
-        if isinstance(item, Vector):
-            yield item
-            if item.level == FUSED:
-                yield from _vectors_in(item.operands, 0)
-        elif not depth:
-            continue
-        elif isinstance(item, GeneratorType):
-            yield from _vectors_in(gc.get_referents(item), depth - 1)
-        elif isinstance(item, Message):
-            yield from _vectors_in(message_payload(item).values(), depth - 1)
-        elif isinstance(item, dict):
-            yield from _vectors_in(item.values(), depth - 1)
-        elif isinstance(item, list | tuple) and len(item) <= MAX_ITEMS:
-            yield from _vectors_in(item, depth - 1)

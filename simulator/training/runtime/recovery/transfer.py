@@ -53,9 +53,10 @@ class StateTransfer:
             )
         pending = self._roster.receiving_state
         round_ = None if snapshot is None else snapshot.round
+        transfer = round_, object()
 
         def ended(envelope: Any = None) -> None:
-            if pending.get(node.id) != (round_, ended):
+            if pending.get(node.id) != transfer:
                 return
             state = snapshot or Snapshot.of(source)
             if envelope and state.model is not None:
@@ -65,7 +66,7 @@ class StateTransfer:
                 on_failure(node)
 
         size = self._experiment.state_bytes((snapshot or Snapshot.of(source)).elements)
-        pending[node.id] = round_, ended
+        pending[node.id] = transfer
         self._wire.record(source, node, size)
         sent = self._experiment.transport.send(
             source.device, node.device, size, ended, kind='model', step=source.round

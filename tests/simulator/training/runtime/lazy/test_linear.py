@@ -5,8 +5,8 @@ import pytest
 
 from simulator.training.runtime.lazy import linear
 from simulator.training.runtime.lazy.graph import Graph
+from simulator.training.runtime.lazy.held_vectors import vectors_in
 from simulator.training.runtime.lazy.linear import FUSED_FROM, MAX_OPERANDS, WeightedSum
-from simulator.training.runtime.lazy.offload import _vectors_in
 from simulator.training.runtime.lazy.vectors import FUSED
 from tests.simulator.resume.conftest import assert_resumes, digits, parameters_in, uninterrupted
 from tests.simulator.training.runtime.lazy.test_vectors import drawn
@@ -60,7 +60,7 @@ def test_a_running_sum_that_is_never_read_keeps_few_vectors_alive():
     for _ in range(4 * MAX_OPERANDS):
         total = total + term
         total.graph.settle([total / 2])
-        alive.append(sum(vector.level != FUSED for vector in _vectors_in([total], 0)))
+        alive.append(sum(vector.level != FUSED for vector in vectors_in([total], 0)))
     assert 1 < max(alive) <= MAX_OPERANDS
 
 

@@ -1,0 +1,96 @@
+"""Keep unevaluated work from piling up in a long run.
+
+A vector keeps its operands until it is evaluated. State that is updated in every round but never
+read, such as the error feedback of a worker that is always late, would keep a model per round.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Iterable, Iterator, Sequence
+from typing import Any
+
+from simulator.host.memory import collect_garbage
+from simulator.training.progress.monitors import Monitor
+from simulator.training.progress.scoreboard import Scoreboard
+from simulator.training.runtime.execution.state import NodeState, Roster
+from simulator.training.runtime.lazy.graph import Graph
+from simulator.training.runtime.lazy.held_vectors import held_vectors
+from simulator.training.runtime.lazy.vectors import DONE, Vector
+
+SWEEP_BYTES = 2**24  # a sweep is due when one model per round adds up to this
+MIN_PERIOD = 4  # rounds; in most algorithms, younger work is about to be read or dropped
+MAX_PERIOD = 256  # rounds; with tiny models, the graph itself takes the memory
+GARBAGE_BYTES = 2**27  # of models that dropped training may hold, because a collection is slow
+
+
+class Backlog(Monitor):
+    """Periodically evaluates the old links of chains that are still growing.
+
+    What it evaluates depends only on the nodes' state, so a replay takes the same steps.
+
+    Parameters
+    ----------
+    generators_of : callable
+        Returns a node's suspended programs.
+    """
+
+    def __init__(
+        self,
+        board: Scoreboard,
+        roster: Roster,
+        graph: Graph,
+        generators_of: Callable[[NodeState], Iterable[Any]],
+    ):
+        self._board = board
+        self._roster = roster
+        self._graph = graph
+        self._generators_of = generators_of
+        self._model_bytes = 4 * max(1, graph.dimension)
+        self._period = min(max(SWEEP_BYTES // self._model_bytes, MIN_PERIOD), MAX_PERIOD)
+        self._first_new = 0  # the number of the first vector since the last sweep
+        self._swept_in: dict[NodeState, int] = {}  # each node's round at its last sweep
+        self._survivors = 0  # the most `Graph.continued_training` that a collection has left
+
+    def before_scoring(self, _: Sequence[Vector], /) -> None:
+        """Sweep the nodes if that is due."""
+        if self._board.rounds % self._period:
+            return
+        if self._first_new:
+            for node in self._active_nodes():
+                if overdue := self._overdue_operands(node):
+                    self._graph.settle_unless_discarded(overdue)
+        self._first_new = self._graph.next_number()
+        self._collect_dropped_training()
+
+    def _active_nodes(self) -> Iterator[NodeState]:
+        """Yield the nodes that have advanced, except peers that are ahead of the scored round.
+
+        Their work is evaluated when its round is scored, and takes less memory until then.
+        """
+        for node in self._roster.nodes.values():
+            is_ahead = node.round > self._board.rounds + MIN_PERIOD
+            is_ahead &= not self._board.cluster.is_asynchronous
+            if node.round != self._swept_in.get(node, 1) and not is_ahead:
+                self._swept_in[node] = node.round
+                yield node
+
+    def _overdue_operands(self, node: NodeState) -> list[Vector]:
+        """Return the unevaluated vectors from before the last sweep on which newer ones depend."""
+        held = [*held_vectors(node, self._generators_of(node))]
+        held += [vector.statistics.estimate for vector in held if vector.statistics]
+        unvisited = [vector for vector in held if vector.number >= self._first_new]
+        seen = set(unvisited)
+        overdue: list[Vector] = []
+        while unvisited:
+            for operand in unvisited.pop().operands:
+                if type(operand) is Vector and operand.level != DONE and operand not in seen:
+                    seen.add(operand)
+                    (overdue if operand.number < self._first_new else unvisited).append(operand)
+        return overdue
+
+    def _collect_dropped_training(self) -> None:
+        """Run the garbage collector, which counts objects and not bytes, if it may free much."""
+        continued = self._graph.continued_training
+        if (len(continued) - self._survivors) * self._model_bytes > GARBAGE_BYTES:
+            collect_garbage()
+            self._survivors = max(self._survivors, len(continued))
