@@ -137,3 +137,4 @@ def fedbuff(node: Node, options: FedBuffOptions) -> Steps:
         history.record(buffer)
         mean_change = yield node.aggregate(scaled, 'change')
         node.apply(mean_change)
+        del buffer, scaled  # or a snapshot and the next round would hold them

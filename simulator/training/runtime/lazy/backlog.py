@@ -7,6 +7,7 @@ read, such as the error feedback of a worker that is always late, would keep a m
 from __future__ import annotations
 
 from collections.abc import Callable, Iterable, Iterator, Sequence
+from itertools import filterfalse
 from typing import Any
 
 from simulator.host.memory import collect_garbage
@@ -15,12 +16,34 @@ from simulator.training.progress.scoreboard import Scoreboard
 from simulator.training.runtime.execution.state import NodeState, Roster
 from simulator.training.runtime.lazy.graph import Graph
 from simulator.training.runtime.lazy.held_vectors import held_vectors
-from simulator.training.runtime.lazy.vectors import DONE, Vector
+from simulator.training.runtime.lazy.vectors import DONE, Contribution, Vector
 
 SWEEP_BYTES = 2**24  # a sweep is due when one model per round adds up to this
 MIN_PERIOD = 4  # rounds; in most algorithms, younger work is about to be read or dropped
 MAX_PERIOD = 256  # rounds; with tiny models, the graph itself takes the memory
 GARBAGE_BYTES = 2**27  # of models that dropped training may hold, because a collection is slow
+
+
+def settle_after_round(vector: Vector) -> Vector:
+    """Return *vector*, which outlives its round and must not keep the round's updates.
+
+    It is evaluated when the round ends, unless it needs training that the round has not used.
+    """
+    vector.graph.lasting.append(vector)
+    return vector
+
+
+def _needs_training(vector: Vector) -> bool:
+    unvisited = [vector]
+    seen = {vector}
+    while unvisited:
+        for operand in unvisited.pop().operands:
+            if type(operand) is Contribution:
+                return True
+            if type(operand) is Vector and operand not in seen:
+                seen.add(operand)
+                unvisited.append(operand)
+    return False
 
 
 class Backlog(Monitor):
@@ -52,7 +75,10 @@ class Backlog(Monitor):
         self._survivors = 0  # the most `Graph.continued_training` that a collection has left
 
     def before_scoring(self, _: Sequence[Vector], /) -> None:
-        """Sweep the nodes if that is due."""
+        """Evaluate the state that outlives the round, and sweep the nodes if that is due."""
+        if lasting := self._graph.lasting:
+            self._graph.settle_unless_discarded(filterfalse(_needs_training, lasting))
+            lasting.clear()
         if self._board.rounds % self._period:
             return
         if self._first_new:
