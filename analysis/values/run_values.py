@@ -246,6 +246,9 @@ def _samples_per_second(run: Run) -> float:
         return float(span['samples'] / span['seconds'])
     if isinstance(details := run.summary.get('parallelism'), Mapping):
         batch_size: int = details['workers'] * details['plan']['global_batch_size']
+        if 'checkpoints' in run.summary and details.get('step'):
+            # `step_seconds` then omits saving and failures, which the parts of the step include.
+            return batch_size / float(sum(details['step'].values()))
         return batch_size / _summary_value(run, 'step_seconds')
     samples = run.summary.get('samples')
     seconds = _seconds_of_complete_rounds(run) if samples else 0.0
