@@ -20,7 +20,7 @@ from analysis.figures.style import (
     INK,
     MUTED,
     beside,
-    crosses_above,
+    cross_row,
     label_crosses,
     literal,
     look,
@@ -111,7 +111,7 @@ def along(ax: Axes, design: Design, criterion: Criterion, shared: Sequence[Group
     """Plot the metric against the swept parameter, with one line per variant.
 
     Vertical lines mark the points at which one variant overtakes another, and shading marks a range
-    in which the lead changes. Where runs diverged or missed the target, a cross above the plot
+    in which the lead changes. Where runs diverged or missed the target, a cross outside the plot
     replaces the mean. An arrow replaces a loss that would flatten all other lines.
 
     The vertical axis also covers the *shared* groups, which are those of neighboring panels.
@@ -228,7 +228,8 @@ def _mark_off_scale(
 
 
 def _mark_failures(ax: Axes, design: Design, criterion: Criterion) -> None:
-    """Draw a row of crosses above the plot for the runs that diverged or missed the target."""
+    """Draw a row of crosses on the worse side for the runs that diverged or missed the target."""
+    below = criterion.measure.best == 'highest'
     marked = False
     for place, condition in enumerate(design.conditions):
         tips = {
@@ -236,10 +237,10 @@ def _mark_failures(ax: Axes, design: Design, criterion: Criterion) -> None:
             for g in design.under(place)
             if (failed := sum(map(criterion.failed, g.runs)))
         }
-        crosses_above(ax, condition.value, tips)
+        cross_row(ax, condition.value, tips, below=below)
         marked |= bool(tips)
     if marked:
-        label_crosses(ax, criterion.failure)
+        label_crosses(ax, criterion.failure, below=below)
 
 
 def _mark_crossing(ax: Axes, design: Design, crossing: Crossing) -> None:

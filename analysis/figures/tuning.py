@@ -9,7 +9,7 @@ from typing import NamedTuple
 from matplotlib.axes import Axes
 
 from analysis.figures.marks import mark, trace
-from analysis.figures.style import crosses_above, literal, look, measure, spans_decades
+from analysis.figures.style import cross_row, literal, look, measure, spans_decades
 from simulator.results.schema.entries import Kind
 
 
@@ -22,7 +22,9 @@ class RateCurve(NamedTuple):
     chosen: float | None
 
 
-def rate_curves(ax: Axes, curves: Sequence[RateCurve], *, kind: Kind, label: str) -> Axes:
+def rate_curves(
+    ax: Axes, curves: Sequence[RateCurve], *, kind: Kind, label: str, best: str = 'lowest'
+) -> Axes:
     """Plot one line per variant, with a ring at its chosen rate and crosses for failed rates."""
     failed: dict[float, dict[int, str]] = {}
     for curve in curves:
@@ -46,5 +48,5 @@ def rate_curves(ax: Axes, curves: Sequence[RateCurve], *, kind: Kind, label: str
     values = [value for curve in curves for value in curve.values.values() if value is not None]
     measure(ax, 'y', kind, label, log=kind != 'share' and spans_decades(values, 1))
     for rate, tips in failed.items():
-        crosses_above(ax, rate, tips)
+        cross_row(ax, rate, tips, below=best == 'highest')
     return ax

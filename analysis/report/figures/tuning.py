@@ -82,4 +82,5 @@ def _draw(study: Study, groups: Sequence[Group], field: str) -> partial[Any]:
         for group in groups
     ]
     label = criterion.title.replace(' test ', ' validation ')
-    return partial(rate_curves, curves=curves, kind=criterion.measure.kind, label=label)
+    measure = criterion.measure
+    return partial(rate_curves, curves=curves, kind=measure.kind, label=label, best=measure.best)

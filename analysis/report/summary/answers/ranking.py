@@ -7,7 +7,7 @@ from itertools import combinations
 from typing import Final
 
 from analysis.arrangement.groups import Group, differences
-from analysis.ranking.budget import common_budget, is_final_value
+from analysis.ranking.budget import common_budget, is_cost, is_final_value
 from analysis.ranking.measures import Criterion
 from analysis.ranking.significance import adjust_p_values
 from analysis.ranking.verdict import Verdict, evaluate
@@ -153,7 +153,7 @@ def _single_result(criterion: Criterion, group: Group, groups: Sequence[Group]) 
     if is_final_value(criterion) and (budget := common_budget([group])):
         result += f' after {budget}'
     before = quantity(criterion.before(group), criterion.measure.kind)
-    if before != '–':
+    if before != '–' and not is_cost(criterion):
         result += f', versus {before} before training'
     return Answer(result, [group])
 

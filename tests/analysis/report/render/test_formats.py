@@ -13,7 +13,7 @@ import numpy as np
 import pandas as pd
 import pytest
 
-from analysis.figures.style import crosses_above, label_crosses, look, use_report_style
+from analysis.figures.style import cross_row, label_crosses, look, use_report_style
 from analysis.metrics import curve
 from analysis.reading.load import load
 from analysis.report import write
@@ -128,7 +128,7 @@ def test_a_separate_figure_contains_its_title_and_legend():
 
 def test_a_standalone_legend_does_not_cover_the_missed_target_markers():
     def draw(ax):
-        crosses_above(ax, 0.5, {1: 'ring'})
+        cross_row(ax, 0.5, {1: 'ring'})
         label_crosses(ax, 'target missed')
 
     subplot = Panel('key', draw)

@@ -191,6 +191,11 @@ def test_traffic_gets_a_verdict_or_the_reason_why_the_seed_matters(run, training
     assert ('which clients are sampled' in ' '.join(repr(results).split())) == is_sampled
 
 
+def test_a_single_total_is_not_compared_with_its_value_before_training(run):
+    # In each of 2 rounds, 4 clients upload 650 floats.
+    assert run(compare={'by': 'bytes_up'}).headline == 'Upload volume was 20.8 kB.'
+
+
 def test_the_data_has_the_compared_metric(tmp_path):
     scenario = {
         'cluster': {
