@@ -109,6 +109,8 @@ class Design:
         conditions.
     is_split : bool
         Whether the scenario's variants were replaced by the settings that they cross.
+    condition_keys : tuple of str
+        The factors that define the conditions, in the order of their `parts`.
     """
 
     variants: tuple[str, ...]
@@ -127,6 +129,7 @@ class Design:
     transposed: bool = False
     has_contest: bool = True
     is_split: bool = False
+    condition_keys: tuple[str, ...] = ()
 
     def under(self, condition: int) -> list[Group]:
         """Return each variant's group of runs for one experimental condition."""
@@ -285,6 +288,7 @@ def arrange(
         transposed='variant' in conditions,
         has_contest=has_contest,
         is_split=bool(crossed),
+        condition_keys=tuple(key for key in factors if key in conditions),
     )
     if baseline_key is not None:
         baseline_index = _baseline_index(factors[baseline_key], baseline)

@@ -455,13 +455,21 @@ def drive(
 ) -> Callable[..., dict[str, Any]]:
     """Return a function that runs a script in a page and returns the script's `seen` object."""
 
-    def driven(page: Path, script: str, *options: str, fragment: str = '') -> dict[str, Any]:
+    def driven(
+        page: Path, script: str, *options: str, fragment: str = '', with_data: bool = False
+    ) -> dict[str, Any]:
         script = f'const seen = {{}};{script}{TELL}'
+        if 'await ' in script:
+            script = f'(async () => {{{script}}})();'
+            options = (*options, '--virtual-time-budget=60000')
         allowed = base64.b64encode(hashlib.sha256(script.encode()).digest()).decode()
         html = page.read_text(encoding='utf-8')
         html = html.replace("script-src '", f"script-src 'sha256-{allowed}' '")
         copy = tmp_path_factory.mktemp('driven') / 'page.html'
         copy.write_text(html.replace('</body>', f'<script>{script}</script></body>'), 'utf-8')
+        if with_data:
+            name = f'{page.stem}-data'
+            shutil.copytree(page.with_name(name), copy.with_name(name))
         dom = browse(copy.as_uri() + fragment, *options, '--dump-dom')
         found: dict[str, Any] = json.loads(
             unescape(re.search(r'<pre id="seen">(.*?)</pre>', dom)[1])

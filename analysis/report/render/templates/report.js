@@ -16,6 +16,7 @@
     for (const button of all(`button[data-hides="${variant}"]`)) {
       button.setAttribute('aria-pressed', String(!away));
     }
+    document.dispatchEvent(new CustomEvent('varianttoggle', { detail: variant }));
   }
   for (const entry of all('.legend li[data-v]')) {
     const title = 'Show or hide this variant in all figures';

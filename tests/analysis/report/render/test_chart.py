@@ -1,0 +1,205 @@
+"""The interactive chart, in a real browser, against curves that are known in closed form."""
+
+import json
+import re
+from itertools import product
+
+import numpy as np
+import pytest
+
+from analysis.reading.load import load
+from analysis.report import write
+from analysis.report.figures.chart import chart_data
+from analysis.report.study import Study
+
+pytestmark = pytest.mark.slow
+
+NAME = '<a href="x">b</a> &amp; %{y} $x$</script>'
+WORKERS, RATE = 'cluster.topology.star.workers', 'cluster.link.bandwidth'
+OPEN = """
+const chart = document.querySelector('#chart');
+const [form, plot, note] = chart.children;
+const pause = () => new Promise((resolve) => setTimeout(resolve, 500));
+const texts = (selector) => [...chart.querySelectorAll(selector)].map((e) => e.textContent);
+const lines = (name) => plot.data.filter((t) => t.legendgroup === name).map((t) => [t.x, t.y]);
+const choose = async (...choices) => {
+  for (const text of choices) {
+    [...form.querySelectorAll('option')].find((option) => option.text === text).selected = true;
+  }
+  form.dispatchEvent(new Event('change'));
+  await pause();
+};
+seen.blocked = [];
+document.addEventListener('securitypolicyviolation', (e) => seen.blocked.push(e.blockedURI));
+seen.is_loaded_early = Boolean(window.Plotly);
+chart.closest('details').open = true;
+do await pause(); while (note.textContent.startsWith('Loading'));
+seen.note = note.textContent;
+"""
+EXPLORE = """
+const mouse = (element, type, clientX, clientY) => element.dispatchEvent(
+  new MouseEvent(type, {clientX, clientY, bubbles: true, buttons: 1, view: window}));
+seen.selectors = [...form.querySelectorAll('select')].map((s) => s.previousSibling.data);
+seen.legend = texts('.legendtext');
+seen.links = chart.querySelectorAll('svg a').length;
+seen.colors = plot.data.filter((t) => t.showlegend).map((t) => t.line.color);
+await choose('4 workers', 'bandwidth 2 Gb/s', 'simulated time');
+seen.by_time = lines('ring');
+await choose('2 workers', 'Test loss', 'seed 2');
+for (const axis of ['epochs', 'bytes sent', 'rounds']) {
+  await choose(axis);
+  seen[axis] = lines('ring');
+}
+Plotly.Fx.hover(plot, [{curveNumber: 1, pointNumber: 1}]);
+seen.hover = texts('.hovertext');
+chart.querySelector('[data-title="Zoom in"]').click();
+await choose('each seed');
+seen.zoomed = [...plot.layout.xaxis.range];
+for (const type of ['mousedown', 'mouseup']) mouse(chart.querySelector('.legendtoggle'), type);
+await pause();
+form.elements.logX.click();
+form.elements.logY.click();
+await pause();
+seen.first_on_log_axis = Math.min(...plot.data.flatMap((trace) => trace.x));
+seen.scales = [plot.layout.xaxis.type, plot.layout.yaxis.type];
+seen.shown = [...new Set(plot.data.filter((t) => t.visible === true).map((t) => t.legendgroup))];
+document.addEventListener('click', (event) => {
+  if (!event.target.download) return;
+  event.preventDefault();
+  seen.file = event.target.download;
+});
+chart.querySelector('[data-title^="Download"]').click();
+await pause();
+await choose('all');
+seen.all = texts('.legendtext');
+seen.scripts = [...document.scripts].map((script) => script.src).filter(Boolean);
+"""
+
+
+def write_runs(make, folder, names, workers, rates, seeds, evaluations):
+    """Write runs whose rounds take `seed` seconds, and whose accuracy rises linearly."""
+    rounds = np.arange(evaluations)
+    for order, (name, count, rate, seed) in enumerate(product(names, workers, rates, seeds)):
+        accuracy = count * rate / 100 * rounds * 2 / rounds[-1]
+        curves = {'test_accuracy': accuracy, 'test_loss': 1 - accuracy, 'bytes': 1e3 * rounds}
+        steps = np.tile(rounds, len(curves))
+        metrics = {
+            'time_ns': steps * seed * 10**9,
+            'step': steps,
+            'epoch': steps / 4,
+            'device': np.full(len(steps), -1),
+            'metric': np.repeat([*curves], evaluations),
+            'value': np.concatenate([*curves.values()]),
+        }
+        varied = {WORKERS: count, RATE: f'{rate} Gb/s'}
+        summary = {key: values[-1] for key, values in curves.items()}
+        make(
+            folder / f'{order:03}',
+            scenario=json.dumps({'seed': seed, 'training': {'gossip': {'name': name, **varied}}}),
+            manifest={'variant': name, 'vary': varied, 'seed': seed, 'order': order},
+            summary=summary | ({'diverged': 2} if seed == 0 else {}),
+            tables={'metrics': metrics},
+        )
+    return folder
+
+
+@pytest.fixture(scope='module')
+def page(make, tmp_path_factory):
+    folder = tmp_path_factory.mktemp('chart')
+    runs = write_runs(make, folder / 'runs', ('ring', NAME), (2, 4), (1, 2), (0, 1, 2), 3)
+    return write([runs], folder / 'my #1.html')
+
+
+@pytest.fixture(scope='module')
+def seen(page, drive):
+    return drive(page, OPEN + EXPLORE, '--window-size=1200,3000', with_data=True)
+
+
+@pytest.mark.browser
+def test_the_mean_interpolates_the_seeds_that_did_not_diverge(seen):
+    expected = [
+        [[0, 1, 2], [0, 0.06, 0.12]],  # the mean of 0.08 t and 0.04 t
+        [[0, 1, 2], [0, 0.04, 0.08]],
+        [[0, 1, 2], [0, 0.08, 0.16]],
+        [[2, 4], [0.08, 0.16]],  # the slower seed continues
+        [[0, 0], [0, 0.08]],  # seed 0 until it diverged
+        [[0], [0.08]],
+    ]
+    for line, points in zip(seen['by_time'], expected, strict=True):
+        np.testing.assert_allclose(line, points, rtol=1e-6)
+
+
+@pytest.mark.browser
+def test_selectors_choose_the_metric_the_axis_the_condition_and_the_seed(seen):
+    assert seen['selectors'] == ['metric', 'over', 'number of workers', 'bandwidth', 'seeds']
+    for axis, step in {'rounds': 1, 'epochs': 0.25, 'bytes sent': 1000}.items():
+        np.testing.assert_allclose(seen[axis], [[[0, step, 2 * step], [1, 0.96, 0.92]]], rtol=1e-6)
+    assert len(set(seen['all'])) == 4
+
+
+@pytest.mark.browser
+def test_names_stay_text_and_keep_their_colors(seen):
+    assert seen['legend'] == ['ring', NAME]
+    assert seen['hover'] == [f'{NAME}, seed 2: 0.96 at 1 rounds']
+    assert seen['links'] == 0
+    assert seen['colors'] == ['#0072b2', '#d55e00']
+
+
+@pytest.mark.browser
+def test_the_chart_zooms_hides_a_variant_and_saves_an_svg(seen):
+    assert seen['zoomed'] == pytest.approx([0.5, 1.5])
+    assert seen['scales'] == ['log', 'log']
+    assert seen['first_on_log_axis'] == 1
+    assert seen['shown'] == [NAME]
+    assert seen['file'] == 'curves.svg'
+
+
+@pytest.mark.browser
+def test_the_chart_loads_two_local_files_when_its_section_opens(seen):
+    assert not seen['is_loaded_early']
+    assert [address.partition(':')[0] for address in seen['scripts']] == ['file', 'file']
+    assert seen['blocked'] == []
+
+
+@pytest.mark.browser
+def test_a_page_that_is_copied_alone_keeps_a_static_curve(page, drive):
+    script = (
+        "seen.heights = [plot, document.querySelector('#figure-widest-gap .panel > svg')]"
+        '.map((element) => element.clientHeight);'
+    )
+    seen = drive(page, OPEN + script)
+    assert 'folder my #1-data next to the page' in seen['note']
+    assert [height > 0 for height in seen['heights']] == [False, True]
+
+
+def test_exports_keep_the_curves_that_the_page_leaves_to_the_chart(page, tmp_path):
+    write([page.with_name('runs')], tmp_path / 'report.md', form='md')
+    assert (tmp_path / 'report-data/test-accuracy.svg').exists()
+    assert not [*tmp_path.rglob('*.js')]
+    assert not re.search('id="figure-test-(loss|accuracy)"', page.read_text(encoding='utf-8'))
+
+
+def test_a_single_variant_starts_with_all_values_of_its_first_key(make, tmp_path):
+    runs = write_runs(make, tmp_path, ('',), (2, 4), (1, 2), (1,), 3)
+    selectors = chart_data(Study.of(load(runs)))['selectors']
+    assert [selector['initial'] is None for selector in selectors] == [True, False]
+
+
+def test_a_study_without_learning_has_no_chart(make_study, tmp_path):
+    make_study({'ring': [1.0], 'tree': [2.0]}, by='time_per_call')
+    page = write([tmp_path / 'runs'], tmp_path / 'report.html')
+    assert 'id="chart"' not in page.read_text(encoding='utf-8')
+    assert not [*tmp_path.rglob('*.js')]
+
+
+@pytest.mark.browser
+def test_the_chart_draws_500_runs_of_1000_evaluations(make, drive, tmp_path):
+    runs = write_runs(make, tmp_path / 'runs', 'abcde', (2, 4, 8, 16), (1,), range(1, 26), 1000)
+    script = """
+    await choose('all', 'each seed');
+    seen.points = plot.data.map((trace) => trace.x.length);
+    seen.drawn = plot.querySelectorAll('.scatterlayer .js-line').length;
+    """
+    seen = drive(write([runs], tmp_path / 'report.html'), OPEN + script, with_data=True)
+    assert seen['points'] == [1000] * 500
+    assert seen['drawn'] == 500
