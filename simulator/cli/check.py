@@ -169,6 +169,7 @@ def _describe_run(spec: RunSpec) -> dict[str, Any]:
         if shown and scenario.learning
         else None,
         'model': account(shown.model) if shown else None,
+        'module_path': _module_path(spec, shown.model) if shown else None,
         'warnings': list(spec.warnings),
     }
 
@@ -191,8 +192,37 @@ def _describe_run_without_data(spec: RunSpec) -> dict[str, Any]:
         'cluster': cluster_reading(cluster, build_cluster_setup(cluster, spec.seed), origins(spec)),
         'data': None,
         'model': None,
+        'module_path': None,
         'warnings': list(spec.warnings),
     }
+
+
+def _module_path(spec: RunSpec, model: object) -> str | None:
+    """Say whether the built-in kernels or PyTorch train a user's module, and why."""
+    from simulator.learning.torch_backend.modules.detection import is_torch_model
+
+    section = spec.scenario.learning
+    if not (section and section.model.is_custom and is_torch_model(model)):
+        return None
+    if model.twin is None:
+        return f'{model.root} trains in PyTorch, because {model.twin_reason}'
+    from simulator.learning.torch_backend.modules.twins.twin import is_builtin_update
+
+    line = f'{model.root} trains with the built-in kernels, because {model.twin_reason}'
+    if not is_builtin_update(section.optimizer().update):
+        line += '; local steps with your optimizer run in PyTorch'
+    if spec.scenario.training.is_custom:
+        line += '; PyTorch takes over if the algorithm passes a `step`'
+    return line
+
+
+def _show_module_paths(runs: Sequence[Mapping[str, Any]]) -> None:
+    variants: dict[str, dict[str, None]] = {}
+    for run in runs:
+        if run['module_path']:
+            variants.setdefault(run['module_path'], {})[run['variant']] = None
+    for line, names in variants.items():
+        click.echo(f'{", ".join(names)}: {line}' if len(variants) > 1 else line)
 
 
 def _show_skipped(specs: list[RunSpec]) -> None:
@@ -225,6 +255,7 @@ def _show(path: Path, specs: list[RunSpec]) -> None:
     if models:
         heads = ['variant', 'parameters', 'size', 'forward FLOPs per sample', 'trainable layers']
         show_table(heads, models, title='models')
+    _show_module_paths(runs)
     _show_warnings(specs, runs)
 
 

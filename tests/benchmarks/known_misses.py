@@ -19,8 +19,6 @@ MIN_SPEEDUPS = {
     'host_share_nnm': 1.2,
     'byzantine_rounds': 1.1,
     'partial_all_reduce': 0.2,
-    'byzfl_tiny_module': 0.5,
-    'pfl_mlp_module': 0.7,
 }
 MAX_COSTS = {'gossip_peers': 3.5, 'growth_with_local_steps': 20}
 MAX_OVERHEADS = {'meter_all_reduce': 0.06}

@@ -19,7 +19,7 @@ IPM_FACTOR = 2.0
 
 
 class Classifier(nn.Module):
-    """An MLP as a user's own class, which Bosphorus runs once per worker."""
+    """An MLP as a user's own class."""
 
     def __init__(self, widths):
         super().__init__()

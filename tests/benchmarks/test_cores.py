@@ -40,6 +40,7 @@ def test_speedup_of_two_cores_over_one(benchmark, name, tmp_path, monkeypatch):
             'data': (images[:6000], labels[:6000], images[6000:], labels[6000:]),
             'partition': {'dirichlet': {'alpha': 0.5}},
             'model': build_model(name),
+            'backend': 'numpy' if name.startswith('built-in') else 'torch',
             'optimizer': {'sgd': {'lr': 0.01}},
         },
         'training': {'fedavg': {'local_epochs': 2}},

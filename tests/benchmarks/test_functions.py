@@ -17,7 +17,7 @@ TARGET = 1.5
 @pytest.mark.usefixtures('no_worker_threads')
 def test_counting_a_step_of_a_tiny_module_costs_little(tmp_path):
     """Whole rounds of 8 clients, each with one epoch of 12 steps."""
-    learning = {'data': 'digits', 'model': TinyClass(), 'batch_size': 16}
+    learning = {'data': 'digits', 'model': TinyClass(), 'batch_size': 16, 'backend': 'torch'}
     timers = [
         RoundTimer(Runs(tmp_path / name, 8, learning, {training: {'local_epochs': 1}}), 10)
         for name, training in {'step': with_step(cross_entropy), 'plain': 'fedavg'}.items()

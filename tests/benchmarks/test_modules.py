@@ -13,6 +13,7 @@ from simulator.learning import Task, requests
 from simulator.learning.data import Samples
 from simulator.learning.optimizers.descent import sgd
 from simulator.learning.pool import GradientPool
+from simulator.learning.torch_backend.modules.inputs import TrainingData, training_on
 from simulator.learning.torch_backend.modules.model import build_plugin_model
 from tests.benchmarks.timing import LoopTimer, RoundTimer, Runs, time_in_turns
 
@@ -105,6 +106,12 @@ def one_thread_of_torch(one_thread, monkeypatch):
         yield
 
 
+def in_pytorch(module, task):
+    """Return a model without a twin. `test_twins.py` times those."""
+    with training_on(TrainingData(backend='torch')):
+        return build_plugin_model(lambda: module, task)
+
+
 def random_samples(task, count):
     rng = np.random.default_rng(0)
     if task.tokens:
@@ -129,7 +136,7 @@ def test_step_of_a_module_against_an_eager_loop(benchmark, name):
     """Local steps, and single gradients with the optimizer outside, as in data-parallel SGD."""
     build, task, batch, steps = MODULES[name]
     module, samples = build(), random_samples(task, steps * batch)
-    model = build_plugin_model(lambda: module, task)
+    model = in_pytorch(module, task)
     pool, optimizer = GradientPool(model, samples), sgd(lr=0.01)
     start = model.init(np.random.default_rng(0))
     start.setflags(write=False)
@@ -173,7 +180,7 @@ def test_step_of_a_module_against_an_eager_loop(benchmark, name):
 def test_100_workers_with_a_tiny_module_against_vmap(benchmark):
     """The peer is `vmap` of `grad` over flat parameter vectors, without any bookkeeping."""
     task, module = Task((8, 8), 10), mlp(64, 32, 10)
-    model = build_plugin_model(lambda: module, task)
+    model = in_pytorch(module, task)
     inputs, targets = (a.reshape(100, 32, *a.shape[1:]) for a in random_samples(task, 3200))
     parameters = np.stack([model.init(np.random.default_rng(0))] * 100)
     places = {
@@ -222,7 +229,12 @@ def test_stock_layers_avoid_the_cost_of_a_tiny_custom_class(tmp_path):
 
     ratios = {}
     for name, module in {'custom class': TinyClass(), 'nn.Sequential': mlp(64, 32, 10)}.items():
-        learning = {'data': 'digits', 'model': module, 'batch_size': len(inputs)}
+        learning = {
+            'data': 'digits',
+            'model': module,
+            'batch_size': len(inputs),
+            'backend': 'torch',
+        }
         runs = Runs(tmp_path / name, workers, learning, 'parameter_server')
         ours, loop = time_in_turns(RoundTimer(runs, rounds), LoopTimer(eager, rounds))
         ratios[name] = ours / loop

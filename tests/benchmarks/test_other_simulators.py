@@ -25,7 +25,7 @@ SEEDS = 1, 2, 3
 SHORT = 2  # rounds of the run whose time is subtracted
 ROUNDS = {'tiny': 60, 'mlp': 20}
 TRAINING_IMAGES = 1280
-TARGETS = {'built-in': 3.0, 'module': 0.9}
+TARGETS = {'built-in': 3.0, 'module': 2.0}
 ACCURACY_TOLERANCE = 0.04  # the tools sample different batches, partitions and initial weights
 
 pytestmark = [

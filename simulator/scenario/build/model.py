@@ -24,7 +24,8 @@ def build_model(
     if not section.model.is_custom:
         _check_standard_samples(section, data)
     size = batch_size or min(size, len(data.train.inputs))
-    with training_on(TrainingData(data, size, plan, is_builtin=not section.model.is_custom)):
+    is_builtin = not section.model.is_custom
+    with training_on(TrainingData(data, size, plan, is_builtin, section.backend)):
         model: Model = section.model(data.task)
     if not is_torch_model(model):
         _check_standard_samples(section, data)

@@ -19,13 +19,14 @@ class Noisy(torch.utils.data.TensorDataset):
         return inputs + torch.randn_like(inputs) / 10, label
 
 
+@pytest.mark.parametrize('backend', ['numpy', 'torch'])
 @pytest.mark.parametrize('training', [{'scaffold': {'local_epochs': 1}}, 'parameter_server'])
-def test_an_extended_run_equals_an_uninterrupted_one(tmp_path, monkeypatch, training):
+def test_an_extended_run_equals_an_uninterrupted_one(tmp_path, monkeypatch, training, backend):
     torch.manual_seed(0)
     module = nn.Sequential(nn.Linear(4, 8), nn.BatchNorm1d(8), nn.Dropout(), nn.Linear(8, 3))
     clients = [Noisy(torch.randn(size, 4), torch.arange(size) % 3) for size in (10, 16, 23)]
     test = torch.utils.data.TensorDataset(*clients[0].tensors)
-    learning = {'model': module, 'data': (clients, test), 'batch_size': 8}
+    learning = {'model': module, 'data': (clients, test), 'batch_size': 8, 'backend': backend}
 
     def run(folder, rounds, resume):
         scenario = digits(training, rounds, workers=3, learning=learning, resume=resume)

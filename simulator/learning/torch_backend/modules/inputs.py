@@ -34,12 +34,14 @@ class TrainingData(NamedTuple):
     """The dataset that a module will train on, if it is known, and the size of its batches.
 
     A module that *is_builtin* keeps no state outside its trainable parameters and statistics.
+    *backend* is the scenario's `learning.backend`.
     """
 
     dataset: Dataset | None = None
     batch_size: int = 32
     plan: Plan = Plan()
     is_builtin: bool = False
+    backend: str = 'numpy'
 
 
 _TRAINING_DATA: ContextVar[TrainingData | None] = ContextVar('training data', default=None)

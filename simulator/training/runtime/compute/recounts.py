@@ -48,11 +48,10 @@ class Recounts:
         self._learning = learning
         self._model = model
         self._journal = journal
-        self._runs_user_code = model.workers.runs_user_code
         self._counted_round = 0
         self._first: CountedStep | None = None
         self._standard: StandardStep | None = None  # set once the cost has changed
-        if not is_measured and not self._runs_user_code:  # no step of it will be counted
+        if not is_measured and not model.workers.runs_user_code:  # no step of it will be counted
             _warn_of_uncounted(model.behavior.uncounted)
 
     def is_due(self, node: NodeState) -> bool:
@@ -60,7 +59,8 @@ class Recounts:
         if self._standard is not None:
             return True
         is_next = node.round > self._counted_round + self._counted_round // 4
-        return is_next and self._runs_user_code and not node.byzantine  # its work may be discarded
+        # An attacker's work may be discarded.
+        return is_next and self._model.workers.runs_user_code and not node.byzantine
 
     def count(self, node: NodeState, request: Contribution, run: Callable[[Meter], Any]) -> float:
         """Evaluate *request* by calling *run*, and return its cost relative to standard steps."""

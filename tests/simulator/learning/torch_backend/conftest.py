@@ -2,6 +2,16 @@
 
 import pytest
 
+from simulator.learning.torch_backend.modules import model
+
+
+@pytest.fixture(autouse=True, scope='module')
+def _without_twins():
+    """Keep plain chains of layers in PyTorch's loop. `../twins` tests them in the kernels."""
+    with pytest.MonkeyPatch.context() as patch:
+        patch.setattr(model, 'find_twin', lambda *_: (None, 'the test requires it'))
+        yield
+
 
 @pytest.fixture
 def empty_results_folder(tmp_path, monkeypatch):

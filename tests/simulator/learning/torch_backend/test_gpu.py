@@ -3,18 +3,24 @@
 import json
 import warnings
 from copy import deepcopy
+from unittest.mock import Mock
 
 import numpy as np
 import pytest
 
 import bosphorus
 from bosphorus import Trainable
+from bosphorus.plugin import algorithm
 from simulator.diagnostics.errors import BosphorusError, RunFolderError
 from simulator.diagnostics.tracebacks import described_error
 from simulator.host.devices import device_type, using_device
+from simulator.learning.task import Task
 from simulator.learning.torch_backend import device as transfers
+from simulator.learning.torch_backend.modules import placement
 from simulator.learning.torch_backend.modules.flops.counter import FlopCounter
+from simulator.learning.torch_backend.modules.inputs import TrainingData, training_on
 from simulator.learning.torch_backend.modules.placement import computing_on
+from simulator.learning.torch_backend.presets import resnet20
 from simulator.learning.torch_backend.seeding import generator_states, seeded
 from simulator.registry.plugins import use_plugins
 from tests.simulator.resume.conftest import assert_same_results, attempt, digits, uninterrupted
@@ -270,6 +276,40 @@ def test_a_run_resumes_only_on_the_same_type_of_device(tmp_path, gpu):
     assert f'another type of device (cpu, not {gpu})' in restarted.notices[0]
     for result in (resumed, restarted):
         assert_same_results(result.folder, expected.folder)
+
+
+def weighted_loss(module, batch):
+    return functional.cross_entropy(module(batch[0]), batch[1], weight=torch.ones(10))
+
+
+@algorithm
+def with_cpu_weights(node):
+    """Calls a function and takes a step, both of which hold a tensor on the CPU."""
+    for _ in node.rounds():
+        yield node.call(weighted_loss, node.model, node.next_batch())
+        node.apply((yield node.gradient(node.model, step=weighted_loss)))
+
+
+@pytest.mark.parametrize('training', ['all_reduce', with_cpu_weights])
+def test_a_built_in_model_handles_mixed_devices_only_for_user_code(
+    tmp_path, monkeypatch, gpu, training
+):
+    mixing = Mock(wraps=placement._mixing)
+    monkeypatch.setattr(placement, '_mixing', mixing)
+    learning = {'model': {'resnet20': {'width': 2}}}
+    content = digits(training, rounds=1, servers=0, workers=1, learning=learning)
+    with warnings.catch_warnings(action='ignore'):
+        assert not bosphorus.run(content, out=tmp_path, device=gpu, progress=False).failed
+    is_handled = any(call.args[0] != 'cpu' for call in mixing.call_args_list)
+    assert is_handled == (training is with_cpu_weights)
+
+
+def test_a_built_in_model_is_evaluated_in_larger_batches_than_on_the_cpu(gpu):
+    sizes = []
+    for device in ('cpu', gpu):
+        with using_device(device), training_on(TrainingData(is_builtin=True)):
+            sizes.append(resnet20(Task((32, 32, 3), 10)).default_eval_batch_size(32))
+    assert sizes == [32, 512]
 
 
 def test_running_out_of_memory_says_what_to_lower(run):

@@ -10,14 +10,22 @@ from __future__ import annotations
 import threading
 from collections.abc import Iterable, Iterator
 from contextlib import contextmanager
-from functools import cache
+from functools import cache, partial
 from typing import Any, NamedTuple
 
 import numpy as np
 
 from simulator.learning.arrays import Floats
 from simulator.learning.optimizers.adaptive import MomentsState
-from simulator.learning.optimizers.optimizer import Optimizer, State, Update, rule_of, with_rule
+from simulator.learning.optimizers.optimizer import (
+    Fuse,
+    FusedStep,
+    Optimizer,
+    State,
+    Update,
+    rule_of,
+    with_rule,
+)
 
 
 class OptionalGradients:
@@ -120,10 +128,17 @@ def skipping_missing(
         lambda offset, _: skipping_missing(optimizer, optional, offset)
     )
     if rule is not None:
+        # A kernel computes every gradient, so its steps skip nothing.
+        fuse = partial(_fuse_adam, rule.fuse) if rule.fuse and formula == 'adam' else rule.fuse
         with_rule(
-            update, 'skipping', inner=optimizer.update, exact=_Host(update), optional=optional
+            update, 'skipping', fuse, inner=optimizer.update, exact=_Host(update), optional=optional
         )
     return Optimizer(init, update)
+
+
+def _fuse_adam(fuse: Fuse, state: State, factor: float) -> tuple[FusedStep, State]:
+    step, shared = fuse(state[:4], factor)
+    return step, LaggingMoments(*shared, *state[4:])
 
 
 class _Host:

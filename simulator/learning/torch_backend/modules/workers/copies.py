@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import weakref
 from collections.abc import Callable, Iterator, Sequence
-from contextlib import contextmanager
+from contextlib import contextmanager, nullcontext
 from threading import Lock
 from typing import Any, NamedTuple
 from zlib import crc32
@@ -241,9 +241,17 @@ class ModuleCopy:
 
 
 class Copies:
-    """Creates the copies of the module when they are first needed, and lends them to tasks."""
+    """Creates the copies of the module when they are first needed, and lends them to tasks.
 
-    def __init__(self, create: Callable[[], ModuleCopy], target: Target):
+    Attributes
+    ----------
+    mixes_devices : bool
+        Whether a task may run code of the user's that was written for another device. Handling
+        that costs a Python call per operation.
+    """
+
+    def __init__(self, create: Callable[[], ModuleCopy], target: Target, *, mixes_devices: bool):
+        self.mixes_devices = mixes_devices
         self._create, self._thread = create, target.thread
         self._device = target.device
         self._idle: dict[object, list[ModuleCopy]] = {}
@@ -257,7 +265,7 @@ class Copies:
             copy = idle.pop() if idle else self._create()
         self._thread.of_worker = copy.sessions
         try:
-            with computing_on(self._device):
+            with computing_on(self._device) if self.mixes_devices else nullcontext():
                 yield copy
         finally:
             self._thread.of_worker = {}
