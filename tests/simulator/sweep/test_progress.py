@@ -8,7 +8,7 @@ from rich.console import Console
 
 from simulator.recording import Identity, Progress
 from simulator.sweep import Job, Outcome, progress
-from simulator.sweep.progress import Bars, Lines, Rate, Tally, label, print_results, watching
+from simulator.sweep.progress import Bars, Lines, Rate, RunCounter, label, print_results, watching
 
 
 def job(number, variant='Multi-Krum', **vary):
@@ -92,18 +92,18 @@ def test_the_rate_counts_messages_since_the_last_report():
     assert rate.of(10**6) > 1000
 
 
-def test_the_tally_shows_running_and_failed_runs_and_time_left(monkeypatch):
+def test_the_counter_shows_running_and_failed_runs_and_time_left(monkeypatch):
     clock = iter([0.0, 10.0, 20.0])
     monkeypatch.setattr('simulator.sweep.progress.monotonic', lambda: next(clock))
-    tally = Tally(6)
-    assert tally.text() == '0/6'
-    tally.ended(Outcome(job(0), 'finished', skipped=True))
-    tally.ended(Outcome(job(1), 'finished'))
-    tally.shares = {job(2).folder: 0.5, job(3).folder: 0.5}
+    counter = RunCounter(6)
+    assert counter.text() == '0/6'
+    counter.ended(Outcome(job(0), 'finished', skipped=True))
+    counter.ended(Outcome(job(1), 'finished'))
+    counter.shares = {job(2).folder: 0.5, job(3).folder: 0.5}
     # 2 of 5 runs in 10 s: 3 more take 15 s
-    assert tally.text() == '2/6 · 2 running · 0:15 left'
-    tally.ended(Outcome.failure(job(2), 'why'))
-    assert tally.text() == '3/6 · 1 running · 1 failed · 0:20 left'
+    assert counter.text() == '2/6 · 2 running · 0:15 left'
+    counter.ended(Outcome.failure(job(2), 'why'))
+    assert counter.text() == '3/6 · 1 running · 1 failed · 0:20 left'
 
 
 @pytest.mark.parametrize(('widgets', 'watcher'), [(None, Lines), (object(), Bars)])

@@ -1,0 +1,58 @@
+"""Group lazy vectors into batches, and evaluate a batch."""
+
+from __future__ import annotations
+
+from collections import defaultdict
+from collections.abc import Sequence
+from typing import Any
+
+from simulator.training.runtime.lazy.vectors import (
+    DONE,
+    Vector,
+)
+
+
+class Batched:
+    """Base class of functions that evaluate many lazy vectors in one call.
+
+    They take one row of arguments per vector and return one result per row.
+    """
+
+
+def group_by_depth(pending: list[Vector]) -> defaultdict[int, defaultdict[Any, list[Vector]]]:
+    """Group scheduled vectors by dependency depth, then by the batched function of each.
+
+    *pending* is in creation order. Only batched functions add to the depth, so that cheap
+    arithmetic does not split a batch. The other vectors are listed under None, and are evaluated
+    after the batches of their depth, in order.
+    """
+    groups: defaultdict[int, defaultdict[Any, list[Vector]]]
+    groups = defaultdict(lambda: defaultdict(list))
+    depths: dict[Vector, int] = {}
+    for vector in pending:
+        depth = 0
+        batch = None
+        for operand in vector.operands:
+            if type(operand) is Vector and operand in depths and depths[operand] > depth:
+                depth = depths[operand]
+        if issubclass(type(vector.function), Batched):
+            depth += 1
+            batch = (vector.function, vector.length)
+        depths[vector] = depth
+        groups[depth][batch].append(vector)
+    return groups
+
+
+def compute_alone(vectors: Sequence[Vector]) -> None:
+    """Evaluate a single vector whose function is not `Batched`."""
+    vectors[0].compute()
+
+
+def compute_together(vectors: Sequence[Vector]) -> None:
+    """Evaluate vectors that share a `Batched` function, in one call."""
+    function = vectors[0].function
+    rows = [vector.take_arguments() for vector in vectors]
+    for vector, result in zip(vectors, function(rows), strict=True):
+        vector.result = result
+        vector.function = None
+        vector.level = DONE

@@ -1,0 +1,189 @@
+"""The functions of the lazy graph that compute gradients and local steps."""
+
+from __future__ import annotations
+
+from collections.abc import Iterable, Iterator, Sequence
+from dataclasses import dataclass, replace
+from functools import lru_cache
+from typing import Any
+
+import numpy as np
+
+from simulator.learning import GradientPool, freeze_array
+from simulator.learning.arrays import Floats
+from simulator.learning.optimizers.optimizer import rule_of
+from simulator.learning.requests import GRADIENT, RequestKind, decay_statistics
+from simulator.training.journal.marks import Rows, Skippable, pure
+from simulator.training.runtime.lazy.batches import Batched
+from simulator.training.runtime.lazy.optimizers import Stepped, has_state
+from simulator.training.runtime.lazy.vectors import (
+    Contribution,
+    Vector,
+)
+
+EMPTY = np.empty(0, np.float32)
+
+
+@dataclass(eq=False)
+class Training(Batched, Skippable):
+    """Computes the gradients or local steps of many workers, whose requests are of one kind."""
+
+    pool: GradientPool
+    kind: RequestKind
+    _started: tuple[list[Contribution], Iterable[Any]] | None = None
+    user_code = 'model, dataset or optimizer'
+
+    def __call__(self, rows: list[Any]) -> Iterator[Any]:
+        """Yield a gradient or a trained model for each request in the batch.
+
+        Each row holds the operands of one request. See `Graph.local_steps`.
+        """
+        started, self._started = self._started, None
+        if started is None or started[0][0] is not rows[0][-1]:
+            started = self._begin(rows)
+        contributions, results = started
+        rows.clear()  # the values may be large
+        is_stateful = has_state(self.kind.optimizer)
+        for contribution, result in zip(contributions, results, strict=True):
+            value, loss, state, statistics, remains = result
+            self._complete(contribution, loss, (statistics, remains) if statistics.size else None)
+            yield Stepped(value, state) if is_stateful else value
+
+    def effects(self, rows: Rows) -> Any:
+        """Return the loss and the batch statistics of each request."""
+        return [row[-1].loss for row in rows], [row[-1].measured for row in rows]
+
+    def restore(self, rows: Rows, effects: Any) -> None:
+        """Complete skipped requests with their recorded losses and batch statistics."""
+        for row, loss, measured in zip(rows, *effects, strict=True):
+            self._complete(row[-1], loss, measured)
+
+    def _complete(
+        self, contribution: Contribution, loss: float, measured: tuple[Floats, float] | None
+    ) -> None:
+        """Store the loss and release the inputs, because the contribution outlives its batch."""
+        contribution.parameters = EMPTY
+        contribution.state = ()
+        contribution.noise = None
+        contribution.statistics = None
+        contribution.function = None
+        contribution.loss = loss
+        contribution.computed = None
+        if measured is not None:
+            contribution.measured = measured
+            self.pool.take_in(contribution.worker, *measured)
+
+    def start(self, vectors: Sequence[Vector]) -> None:
+        """Begin to compute *vectors* in other threads, if that is faster. The next call ends it."""
+        rows = [
+            [operand.result if type(operand) is Vector else operand for operand in vector.operands]
+            for vector in vectors
+        ]
+        self._started = self._begin(rows, among_others=True)
+
+    def _begin(
+        self, rows: list[Any], *, among_others: bool = False
+    ) -> tuple[list[Contribution], Iterable[Any]]:
+        pool, contributions = self.pool, []
+        for start, *operands, contribution in rows:
+            contribution.parameters = start
+            if contribution.function is not None:
+                contribution.function = contribution.function._replace(arrays=operands.pop())
+            if pool.reads_statistics:
+                carried = operands.pop()
+                own = pool.running(contribution.worker)
+                contribution.statistics = own if carried is None else carried
+            if operands:
+                contribution.state = self._state(start, *operands)
+            contributions.append(contribution)
+        return contributions, self._results(contributions, among_others=among_others)
+
+    def _results(self, contributions: list[Contribution], *, among_others: bool) -> Iterable[Any]:
+        return self.pool.results(contributions, among_others=among_others)
+
+    def _state(self, start: Floats, previous: Any, *extras: Floats) -> Any:
+        state = previous.state if isinstance(previous, Stepped) else self.kind.optimizer.init(start)
+        return type(state)(*extras, *state[len(extras) :]) if extras else state
+
+
+class ModuleTraining(Training):
+    """Trains PyTorch modules that have state of their own.
+
+    The first operand of a request is that state, and its result is paired with the new one.
+    """
+
+    def __call__(self, rows: list[Any]) -> Iterator[Any]:
+        """Yield the result of each request, and the state of its module."""
+        contributions = [row[-1] for row in rows]
+        for contribution, result in zip(contributions, super().__call__(rows), strict=True):
+            turn, contribution.turn = contribution.turn, None
+            contribution.is_skipped = not turn.has_loss
+            yield result, turn.state
+
+    def effects(self, rows: Rows) -> Any:
+        """Also return which requests were skipped."""
+        return super().effects(rows), [row[-1].is_skipped for row in rows]
+
+    def restore(self, rows: Rows, effects: Any) -> None:
+        """Apply the result of `effects`."""
+        super().restore(rows, effects[0])
+        for row, is_skipped in zip(rows, effects[1], strict=True):
+            row[-1].is_skipped = is_skipped
+
+    def _begin(
+        self, rows: list[Any], *, among_others: bool = False
+    ) -> tuple[list[Contribution], Iterable[Any]]:
+        for state, *_, contribution in rows:
+            contribution.turn = replace(contribution.turn, state=state)
+        return super()._begin([row[1:] for row in rows], among_others=among_others)
+
+
+class NoTraining(Training):
+    """Replaces `Training` in a timing-only run: each worker's update is a fixed random vector."""
+
+    def _results(self, contributions: list[Contribution], *, among_others: bool) -> Iterator[Any]:
+        for contribution in contributions:
+            start = contribution.parameters
+            update = _fixed_update(contribution.worker, len(start))
+            value = update if self.kind.optimizer is GRADIENT else start - update
+            yield value, 0.0, contribution.state, EMPTY, 1.0
+
+
+@lru_cache(maxsize=1024)
+def _fixed_update(worker: int, length: int) -> Floats:
+    return freeze_array(np.random.default_rng(worker).normal(0, 1e-3, length).astype(np.float32))
+
+
+@pure
+def statistics_after_training(before: Floats, contribution: Contribution, *_: Any) -> Floats:
+    """Return the batch normalization statistics after a gradient computation or local training.
+
+    For local steps, these are the updated running statistics. For a gradient, they are the
+    statistics of its batch.
+    """
+    assert contribution.measured is not None  # noqa: S101 - the training is evaluated first
+    added, remains = contribution.measured
+    if contribution.optimizer is GRADIENT:
+        return added / (1 - remains)
+    return decay_statistics(before, remains) + added
+
+
+def start_training(batches: Iterable[list[Vector]]) -> None:
+    """Start the training tasks of different sizes, longest first, so that they run in parallel.
+
+    A plug-in's optimizer waits for its turn, because it may have state or issue warnings.
+    """
+    training = [
+        vectors
+        for vectors in batches
+        if type(function := vectors[0].function) in (Training, ModuleTraining)
+        and (function.kind.optimizer is GRADIENT or rule_of(function.kind.optimizer.update))
+    ]
+    if len(training) > 1:
+        for vectors in sorted(training, key=_samples_per_request, reverse=True):
+            vectors[0].function.start(vectors)
+
+
+def _samples_per_request(vectors: list[Vector]) -> int:
+    kind: RequestKind = vectors[0].function.kind
+    return kind.steps * kind.batch_size
