@@ -90,6 +90,7 @@ def test_a_selection_leaves_out_the_skipped_cells_of_other_variants():
     )
     assert 'too many attackers' in repr(results.select({'seed': 0}))
     assert 'too many attackers' not in repr(results.select({'variant': 'mean'}))
+    assert load(scenario='study.yaml') == (results.folders, [])
 
 
 @pytest.mark.parametrize(

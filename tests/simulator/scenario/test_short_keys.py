@@ -263,6 +263,10 @@ def test_the_key_in_the_warning_reaches_the_variant(sections, key):
             'variants': algorithms(steps={'fedprox': {'local_steps': 5}}),
         },
         {'training': {'fedavg': {'local_steps': 2}}, 'sets': ['training=fedprox']},
+        {
+            'training': {'diloco': {'outer_optimizer': {'nesterov': {'lr': 0.3}}}},
+            'variants': algorithms(default={'streaming_diloco': {'outer_optimizer': None}}),
+        },
         {'variants': {'ring': {'cluster': {'topology': {'ring': {'workers': 8}}}}}},
         {
             'variants': algorithms('fedavg', 'fedprox'),
