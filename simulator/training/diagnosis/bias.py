@@ -111,14 +111,18 @@ def feedback_bias(settings: Settings, learning: Learning, *, decays_late: bool) 
 
 def rejection_bias(counters: Counters, learning: Learning, *, is_gossip: bool) -> Iterator[str]:
     """Yield a warning if a rule often rejected non-IID updates because no attacker took part."""
-    if is_gossip:  # a peer hears only its neighbors, and `selection_bias` judges its rule
-        return
+    remedy = 'Aggregate the updates of all workers at once.'
+    if is_gossip:
+        # A peer with fixed, honest neighbors misses no attacker. `selection_bias` judges its rule.
+        if len(counters.sender_lists) <= len(learning.shards):
+            return
+        remedy = 'Compare with a rule that rejects no model, such as `self_centered_clipping`.'
     fraction = counters.needless_rejections / max(1, counters.selections)
     if fraction > MAX_NEEDLESS_REJECTIONS and is_heterogeneous(learning.data, learning.shards):
         yield Diagnostic(
             f'In {fraction:.0%} of the aggregations, no attacker took part, so the rule rejected '
             'honest updates instead. The workers hold non-IID data, so the model underweights the '
-            'unusual ones. Aggregate the updates of all workers at once.',
+            f'unusual ones. {remedy}',
             'biased_objective',
         )
 

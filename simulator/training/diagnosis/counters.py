@@ -70,6 +70,7 @@ class Counters:
     ignored_rule: bool = False  # whether weights replaced the scenario's rule
     selections: int = 0  # aggregations by a rule that selects, in a run with attackers
     needless_rejections: int = 0  # those that rejected vectors although all were honest
+    sender_lists: set[int] = field(default_factory=set)  # the hashes of those in `selections`
     # The models that honest peers passed to a gossip rule that selects, by honest sender.
     offered_models: Counter[int] = field(default_factory=Counter)
     accepted_models: Counter[int] = field(default_factory=Counter)

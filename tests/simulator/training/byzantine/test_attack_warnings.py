@@ -91,9 +91,15 @@ def test_a_peer_between_two_attackers_is_not_called_late(warnings_of):
     assert 'arrived in time' not in warnings_of(ring_average, {'nodes': [0, 2]}, SKEWED)
 
 
-def test_gossip_is_not_told_to_aggregate_all_workers(warnings_of):
-    training = {'gossip': {'overlay': 'ring', 'aggregation': 'krum'}}
-    assert 'all workers at once' not in warnings_of(training, {'count': 2}, SKEWED)
+@pytest.mark.parametrize(
+    ('options', 'misses_attackers'),
+    [({'overlay': 'ring'}, False), ({'protocol': 'epidemic', 'overlay': 'complete'}, True)],
+    ids=['fixed neighbors', 'sampled neighbors'],
+)
+def test_gossip_is_not_told_to_aggregate_all_workers(warnings_of, options, misses_attackers):
+    text = warnings_of({'gossip': {'aggregation': 'krum', **options}}, {'count': 1}, SKEWED)
+    assert 'all workers at once' not in text
+    assert ('no attacker took part' in text) == misses_attackers
 
 
 LONG_STEPS = {'device': {'speed': '10 Mflop/s'}}
