@@ -86,12 +86,12 @@ def test_names_are_unique():
 
 
 def test_scenarios_are_short_and_start_with_a_comment():
-    """The benchmark and the stress test need many attacks, so their list entries do not count."""
+    """The benchmark needs many attacks, so its list entries do not count."""
     for file in FILES:
         text = file.read_text()
         lines = text.splitlines()
         length = len(lines)
-        if file.parent.name == 'byzantine' and file.stem in ('benchmark', 'stress_test'):
+        if file.parent.name == 'byzantine' and file.stem == 'benchmark':
             length -= len(re.findall(r'(?m)^ +- ', text.partition('\nvary:')[2]))
         assert lines[0].startswith('# ') and lines[1].startswith('#'), file
         assert length <= 50, file

@@ -173,7 +173,7 @@ def test_the_shipped_benchmark_adds_the_rules_of_a_plugin(plugin):
     with use_plugins([plugin]):
         specs = load_scenario('byzantine/benchmark', seed=1, checks=lambda scenario: ())
     ours = [spec.resolved for spec in specs if spec.variant == 'my_rule']
-    assert len(ours) == 34
+    assert len(ours) == 38
     for run in ours:
         count = run['adversary']['workers']['count']
         assert run['training']['parameter_server']['aggregation'] == {'my_rule': {'f': count}}

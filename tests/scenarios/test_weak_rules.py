@@ -1,4 +1,4 @@
-"""The benchmark's attacks and `bosphorus check` expose flawed aggregation rules."""
+"""The benchmark, the stress tests and `bosphorus check` expose flawed aggregation rules."""
 
 from functools import cache
 from pathlib import Path
@@ -40,6 +40,15 @@ WORST_KNOWN = [
     ('earned_trust', 1.0, CHANCE, '75%'),
     ('probation', 1.0, CHANCE, '75%'),
 ]
+# The accuracy on IID data in the stress test, under an attack written for the rule.
+WORST_TAILORED = {
+    'sybil_history': CHANCE,
+    'spectral': CHANCE,
+    'sign_statistics': 0.39,
+    'trust_last_step': 0.66,
+    'first_coordinates': CHANCE,
+    'earned_trust': CHANCE,
+}
 
 
 @cache
@@ -51,8 +60,12 @@ def attacked_runs(name):
     return [spec for spec in specs if spec.scenario.adversary.workers.count]
 
 
-def accuracy(spec, rule, *sets):
-    sets = [f'training.parameter_server.aggregation={rule}', 'learning.optimizer.sgd.lr=1', *sets]
+def accuracy(spec, rule, *sets, lr=1):
+    sets = [
+        f'training.parameter_server.aggregation={rule}',
+        f'learning.optimizer.sgd.lr={lr}',
+        *sets,
+    ]
     results = bosphorus.run(spec.resolved, sets=sets, plugins=[PLUGIN], progress=False)
     return results.totals()['test_accuracy'].iloc[0]
 
@@ -98,13 +111,64 @@ def test_a_longer_run_does_not_continue_one_that_attacked_earlier():
     assert short != long
 
 
-def test_the_stress_test_has_the_runs_of_the_benchmark():
-    quick, full = (
-        [spec.resolved | {'name': '', 'question': ''} for spec in attacked_runs(name)]
-        for name in ('stress_test', 'benchmark')
+@pytest.mark.parametrize(('rule', 'known'), WORST_TAILORED.items())
+def test_the_stress_test_comes_close_to_a_tailored_attack(rule, known):
+    specs = [spec for spec in attacked_runs('stress_test') if spec.vary[GAMMA] == 1.0]
+    assert any(accuracy(spec, rule, lr=0.3) <= known + 0.15 for spec in specs)
+
+
+@pytest.mark.parametrize('name', ['stress_test', 'gossip_stress_test'])
+def test_the_good_rule_of_a_stress_test_withstands_the_search(name):
+    spec = attacked_runs(name)[0]
+    assert 'adaptive_search' in spec.vary[ATTACK]
+    assert bosphorus.run(spec.resolved, progress=False).totals()['test_accuracy'].item() > 0.8
+
+
+def test_the_gossip_stress_test_breaks_a_gossip_rule():
+    sets = ['training.gossip.aggregation=within_mean_distance']
+    scenario = attacked_runs('gossip_stress_test')[1].resolved
+    results = bosphorus.run(scenario, sets=sets, plugins=[PLUGIN], progress=False)
+    assert results.totals()['test_accuracy'].item() <= CHANCE + 0.15
+
+
+@pytest.mark.parametrize('name', ['stress_test', 'gossip_stress_test'])
+@pytest.mark.parametrize('sets', [[], [f'vary.{ATTACK}=[ipm]'], [f'{ATTACK}=ipm']], ids=str)
+def test_a_stress_test_has_a_control_and_one_late_attack(name, sets):
+    specs = load_scenario(f'byzantine/{name}', sets=sets, checks=lambda _: ())
+    controls = [spec for spec in specs if not spec.scenario.adversary.workers.count]
+    late = [spec for spec in specs if spec.vary[START]]
+    assert [spec.vary[GAMMA] for spec in controls] == [1.0, 0.66]
+    assert [spec.vary[GAMMA] for spec in late] == [1.0, 0.66]
+
+
+@pytest.mark.parametrize(
+    ('name', 'category', 'sets', 'advice'),
+    [
+        ('stress_test', 'aggregation', [], None),
+        ('stress_test', 'gossip_aggregation', [], 'run `byzantine/gossip_stress_test`'),
+        ('gossip_stress_test', 'gossip_aggregation', [], None),
+        ('gossip_stress_test', 'aggregation', [], None),
+        ('gossip_stress_test', 'attacks', [], f'--set {ATTACK}=mine'),
+        ('gossip_stress_test', 'attacks', [f'{ATTACK}=mine'], None),
+        ('stress_test', 'topologies', [], 'Select it with `--set`'),
+    ],
+)
+def test_a_stress_test_uses_a_plugin_or_warns(tmp_path, name, category, sets, advice):
+    arguments = {
+        'aggregation': 'vectors',
+        'gossip_aggregation': 'own, received, weights',
+        'attacks': 'view',
+        'topologies': '',
+    }[category]
+    plugin = tmp_path / 'mine.py'
+    plugin.write_text(
+        f"def mine({arguments}): return 0\nBOSPHORUS = {{'{category}': {{'mine': mine}}}}"
     )
-    assert len(quick) == 32
-    assert quick == full
+    with use_plugins([plugin]):
+        spec = load_scenario(f'byzantine/{name}', sets=sets, checks=lambda _: ())[-1]
+    messages = [message for message in spec.warnings if '`mine`' in message]
+    assert ("'mine'" in str(spec.resolved)) == (advice is None)
+    assert [advice in message for message in messages] == ([True] if advice else [])
 
 
 def test_the_fixed_coordinates_also_harm_a_smaller_model():
