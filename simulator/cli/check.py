@@ -16,6 +16,7 @@ from simulator.cli.options import ScenarioPath, with_plugins, with_seed, with_se
 if TYPE_CHECKING:
     from simulator.results.measures import Default
     from simulator.scenario import RunSpec
+    from simulator.sweep.fit import StudyNeeds
 
 
 MAX_SHOWN = 40
@@ -48,7 +49,8 @@ def check(
     For a scenario, the command reports all errors at once, each with its file, line and column, and
     exits with code 2. If the scenario is valid, the command lists the variants with their predicted
     traffic and time. It also shows how the variants differ and summarizes the cluster, dataset and
-    models. Datasets are never downloaded.
+    models, and estimates the memory and disk space needed on this machine. Datasets are never
+    downloaded.
 
     For a plug-in (FILE.py), the command runs the contract tests and a few short simulations
     for each component. To test a component with different options, pass --set
@@ -120,10 +122,14 @@ def _as_data(path: Path, specs: list[RunSpec]) -> dict[str, Any]:
     from simulator.scenario.reading.run_order import to_run_before
 
     runs = [_describe_run(spec) for spec in specs]
+    host = None
+    if needs := _needs(specs, runs):
+        host = {'memory': needs.memory, 'disk': needs.disk, 'warnings': [*needs.warnings()]}
     return {
         'file': str(path),
         'compare': _comparison_metric(specs, runs)._asdict(),
-        'runs': runs,
+        'runs': [{key: run[key] for key in run if key != 'resources'} for run in runs],
+        'host': host,
         'differences': differing(specs),
         'to_run_before': to_run_before(path, specs),
         'skipped': specs[0].compare.get('skipped', []),
@@ -136,9 +142,9 @@ def _describe_run(spec: RunSpec) -> dict[str, Any]:
     from simulator.scenario.build.predictions import predict_metrics
     from simulator.scenario.build.run_info import samples_per_round
     from simulator.scenario.build.setup import build_setup
-    from simulator.scenario.checks.errors.lower_bounds import message_memory
     from simulator.scenario.tools.origins import origins
     from simulator.scenario.tools.readings import cluster_reading, data_reading
+    from simulator.sweep.resources import run_resources
     from simulator.training.prediction.approximate import approximate_names
 
     scenario = spec.scenario
@@ -149,6 +155,7 @@ def _describe_run(spec: RunSpec) -> dict[str, Any]:
         return _describe_run_without_data(spec)
     info = setup.info
     predictions = predict_metrics(scenario, info)
+    resources = run_resources(setup, predictions)
     timeless = scenario.training.properties.timeless
     shown = None if scenario.timing_only else learning
     # With `parallelism`, show the links and devices as they are, GPU by GPU.
@@ -161,7 +168,8 @@ def _describe_run(spec: RunSpec) -> dict[str, Any]:
         'predicted': {key: None if isnan(value) else value for key, value in predictions.items()},
         'approximate': approximate_names(predictions),
         'samples_a_round': samples_per_round(scenario, learning),
-        'message_memory': message_memory(scenario, info, predictions),
+        'message_memory': resources.messages,
+        'resources': resources,
         'cluster': None
         if timeless
         else cluster_reading(scenario.cluster, world, origins(spec), setup),
@@ -189,6 +197,7 @@ def _describe_run_without_data(spec: RunSpec) -> dict[str, Any]:
         'approximate': [],
         'samples_a_round': 0,
         'message_memory': 0.0,
+        'resources': None,
         'cluster': cluster_reading(cluster, build_cluster_setup(cluster, spec.seed), origins(spec)),
         'data': None,
         'model': None,
@@ -237,7 +246,7 @@ def _show_skipped(specs: list[RunSpec]) -> None:
 
 def _show(path: Path, specs: list[RunSpec]) -> None:
     from simulator.cli.readings import show_clusters, show_data, show_differences
-    from simulator.cli.tables import show_memory, show_table
+    from simulator.cli.tables import show_table
     from simulator.scenario.reading.run_order import to_run_before
 
     runs = _show_variants(path, specs)
@@ -250,13 +259,54 @@ def _show(path: Path, specs: list[RunSpec]) -> None:
     _show_exchanges(specs)
     show_clusters(runs)
     show_data(runs)
-    show_memory([run['message_memory'] for run in runs])
+    _show_needs(specs, runs)
     models = _models(runs)
     if models:
         heads = ['variant', 'parameters', 'size', 'forward FLOPs per sample', 'trainable layers']
         show_table(heads, models, title='models')
     _show_module_paths(runs)
     _show_warnings(specs, runs)
+
+
+def _needs(specs: Sequence[RunSpec], runs: Sequence[Mapping[str, Any]]) -> StudyNeeds | None:
+    """Return the study's needs with one job, or None if a dataset is missing.
+
+    *runs* need not describe all *specs*. Runs that differ only in their seed have the same needs.
+    """
+    from simulator.learning.data.downloads import NotDownloadedError
+    from simulator.scenario.build.setup import build_setup
+    from simulator.sweep.fit import StudyNeeds
+    from simulator.sweep.resources import run_resources
+
+    def key_of(variant: str, vary: Mapping[str, Any]) -> str:
+        return repr((variant, {name: value for name, value in vary.items() if name != 'seed'}))
+
+    known = {key_of(run['variant'], run['vary']): run['resources'] for run in runs}
+    resources = []
+    for spec in specs:
+        key = key_of(spec.variant, spec.vary)
+        try:
+            known[key] = known.get(key) or run_resources(build_setup(spec.scenario))
+        except NotDownloadedError:
+            return None
+        resources.append(known[key])
+    return StudyNeeds(resources, 1, Path('runs'))
+
+
+def _show_needs(specs: Sequence[RunSpec], runs: Sequence[Mapping[str, Any]]) -> None:
+    from simulator.sweep.fit import rough_bytes
+
+    if (needs := _needs(specs, runs)) is None:
+        return
+    disk = f', and up to {rough_bytes(needs.disk)} on disk besides traces' if needs.disk else ''
+    click.echo(
+        f'the study needs about {rough_bytes(needs.memory)} of memory per job{disk}; this machine '
+        f'has {needs.describe_machine()}'
+    )
+    if any(spec.scenario.training.is_custom for spec in specs):
+        click.echo("a plug-in's undeclared state is not counted; `run --dry-run` measures memory")
+    for message in needs.warnings():
+        click.echo(f'warning: {message}')
 
 
 def _show_variants(path: Path, specs: Sequence[RunSpec]) -> list[dict[str, Any]]:
@@ -410,6 +460,8 @@ def _layers(layers: Sequence[dict[str, Any]]) -> str:
 
 
 def _heading(key: str) -> str:
+    if key == 'peak_memory':
+        return 'peak memory per device'
     return key.removesuffix('_seconds').replace('_', ' ') + (' time' * key.endswith('_seconds'))
 
 

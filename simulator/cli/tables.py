@@ -9,8 +9,6 @@ from textwrap import wrap
 
 import click
 
-MIN_REPORTED_MEMORY = 1e8  # bytes
-
 
 def show_table(
     heads: Sequence[str], rows: Sequence[Sequence[str]], title: str = '', width: int | None = None
@@ -71,16 +69,3 @@ def align_columns(rows: Sequence[Sequence[str]]) -> list[str]:
         '  '.join(cell.ljust(width) for cell, width in zip(row, widths, strict=False)).rstrip()
         for row in rows
     ]
-
-
-def show_memory(needed: Sequence[float]) -> None:
-    """Print the estimated peak memory used by simulated messages, unless it is negligible.
-
-    *needed* has one estimate per run, in bytes. The threshold is `MIN_REPORTED_MEMORY`.
-    """
-    from simulator.host.memory import total_memory
-    from simulator.units import format_bytes
-
-    if (largest := max(needed, default=0.0)) >= MIN_REPORTED_MEMORY:
-        sizes = format_bytes(largest), format_bytes(total_memory())
-        click.echo('simulated messages use up to {} of memory; this machine has {}'.format(*sizes))

@@ -28,12 +28,13 @@ from simulator.training.run_info import ELEMENT, RunInfo
 from simulator.training.runtime.lazy.offload import MEMORY_BUDGET
 
 LIBRARY_BYTES = 300e6
-TORCH_BYTES = 250e6
-# Model-sized vectors, fitted to the runs in tests/benchmarks/test_resource_estimate.py.
-SHARED_IN_MEMORY = 15  # the global model, its evaluation and the temporaries of a step
+TORCH_BYTES = 400e6
+# Model-sized vectors, fitted to measured runs. The benchmark `test_resource_estimate` checks them.
+SHARED_IN_MEMORY = 20  # the global model, its evaluation and the temporaries of a step
 SHARED_IN_SNAPSHOT = 4
-PER_ACTIVE_WORKER = 2.5
-PER_OWN_MODEL = 3.0
+PER_CLIENT = 2.0  # of a federated round, without the optimizer's state
+PER_GRADIENT = 1.5
+PER_OWN_MODEL = 2.5  # in addition to the gradient
 # A large store receives the next snapshot before it drops the last one, so it holds one or two.
 SNAPSHOTS_PER_LARGE_STORE = 1.5
 
@@ -132,22 +133,34 @@ def _count_vectors(scenario: Scenario, info: RunInfo, workload: Workload) -> _Ve
     active = workload.active_workers
     shared = SHARED_IN_MEMORY + info.moments
     if properties.splits_model:
-        return _Vectors(shared + PER_ACTIVE_WORKER * active, 0)
+        return _Vectors(shared + PER_GRADIENT * active, 0)
     holdings = {holding.who: holding.bytes for holding in properties.memory(info, **options)}
     worker = holdings.get('each worker', {})
     state = _declared_state(worker, info, is_compressed=bool(options.get('compression')))
     if properties.federated:
         saved = state * workload.sampled_workers
-        in_memory = shared + (PER_ACTIVE_WORKER + state) * active + saved
+        in_memory = shared + (PER_CLIENT + info.moments + state) * active + saved
         return _Vectors(in_memory, SHARED_IN_SNAPSHOT + saved, saved - state * active)
     has_one_model = 'each server' in holdings or properties.model_copies == 'same'
     if not has_one_model:
         has_one_model = not worker.get('received vectors')  # as with a plug-in's all-reduce
+    in_memory = PER_GRADIENT + state
+    saved = 1 + state  # its gradient or model
     if not (has_one_model and properties.sends_gradients(**options)):
-        state += PER_OWN_MODEL + info.moments
-    return _Vectors(
-        shared + (PER_ACTIVE_WORKER + state) * active, SHARED_IN_SNAPSHOT + (1 + state) * active
-    )
+        in_memory += PER_OWN_MODEL + 2 * info.moments  # the state before and after a step
+        if info.moments:
+            saved += 1 + info.moments  # the optimizer's state is stored with the step's result
+        if has_one_model:
+            saved += 2  # the result of the local steps, and its difference from the shared model
+        elif _has_user_code(scenario):
+            saved *= 2  # the last inputs are kept, to check that the code repeats its results
+    return _Vectors(shared + in_memory * active, SHARED_IN_SNAPSHOT + saved * active)
+
+
+def _has_user_code(scenario: Scenario) -> bool:
+    section = scenario.learning
+    has_own_model = section is not None and (section.backend == 'torch' or section.model.is_custom)
+    return has_own_model or scenario.training.is_custom
 
 
 def _declared_state(worker: Mapping[str, float], info: RunInfo, *, is_compressed: bool) -> float:
