@@ -13,6 +13,7 @@ CORE = 10  # peers of a complete graph, of which the first three attack
 
 @RuleProperties(tolerance=lambda n, **_: (n - 1) // 2)
 def own_trimmed_mean(vectors, *, f: int):
+    assert 2 * f < len(vectors)
     return np.sort(vectors, axis=0)[f : len(vectors) - f].mean(axis=0)
 
 
@@ -74,7 +75,7 @@ def test_the_cap_equals_a_rule_that_caps_itself(train, name):
 def test_a_search_tries_the_capped_rule(train):
     options = {'attached_to': (0, 9), 'attack': 'alie_optimized', 'rounds': 3}
     expected = train(capped_by_hand, **options)['test_loss']
-    assert train('trimmed_mean', **options)['test_loss'] == pytest.approx(expected, 1e-4)
+    assert train(own_trimmed_mean, **options)['test_loss'] == pytest.approx(expected, 1e-4)
 
 
 def test_the_advised_f_is_accepted_and_ends_the_warning(train):
