@@ -861,7 +861,10 @@ def damaged_snapshot(followed):
 
 @case('missed_option')
 def option_of_a_replaced_algorithm(followed):
-    changes = fedavg(clients_per_round=2) | {'variants': {'fedprox': {'training': 'fedprox'}}}
+    changes = {
+        'training': {'fedavg': {'clients_per_round': 2}},
+        'variants': {'fedprox': {'training': 'fedprox'}},
+    }
     return check(changes | ({'vary': {'training.clients_per_round': [2]}} if followed else {}))
 
 
