@@ -4,14 +4,16 @@ from concurrent.futures import ThreadPoolExecutor
 from functools import wraps
 from unittest.mock import patch
 
+import numpy as np
 import pytest
 import yaml
 from click.testing import CliRunner
 
 import bosphorus
-from bosphorus.plugin import algorithm
+from bosphorus.plugin import Optimizer, algorithm
 from simulator.cli.check import check
 from simulator.learning import requests
+from simulator.learning.data import Samples
 from simulator.learning.kernels.mlp import CompiledMlp
 from simulator.learning.task import Task
 from simulator.learning.torch_backend.modules.model import build_plugin_model
@@ -70,6 +72,15 @@ def clamping_sgd(module):
     return torch.optim.SGD(module.parameters(), 0.02)
 
 
+def normalized_sgd(*, lr: float = 0.05) -> Optimizer:
+    """Takes one worker at a time, as the optimizer of a module may."""
+
+    def update(gradient, state, parameters, factor=1.0):
+        return parameters - lr * factor * gradient / np.linalg.norm(gradient), state
+
+    return Optimizer(lambda _: (), update)
+
+
 def doubled_loss(module, batch):
     return 2 * functional.cross_entropy(module(batch[0]), batch[1])
 
@@ -84,6 +95,7 @@ def late_step(node):
 
 IN_TWIN = {
     'ddp': {'training': 'ddp', 'optimizer': MOMENTUM},
+    'augmentation': {'augmentation': {'crop': 1, 'flip': True}},
     'gossip': {'training': 'gossip'},
     'median': {'training': {'parameter_server': {'aggregation': 'median'}}},
     'momentum': {
@@ -99,6 +111,7 @@ IN_TWIN = {
 }
 IN_LOOP = {
     'torch local steps': {'optimizer': scheduled_sgd},
+    'plug-in optimizer': {'optimizer': normalized_sgd},
     'hooking optimizer': {'training': 'all_reduce', 'optimizer': clamping_sgd},
     'accumulation': {'gradient_accumulation_steps': 2},
     'late step': {'training': late_step},
@@ -141,6 +154,32 @@ def test_threads_and_chunks_change_no_bit(tmp_path, monkeypatch, model):
         monkeypatch.setattr(requests, '_threads', lambda: threads)
         monkeypatch.setattr(requests, 'chunks', lambda n, _: [slice(k, k + 1) for k in range(n)])
         assert_same_outcome(train(tmp_path, content), together, tolerance=0)
+
+
+def test_a_request_takes_its_path_whatever_is_computed_with_it(rng):
+    model = build_plugin_model(Cnn, Task(IMAGE, 10))
+    samples = Samples(rng.random((8, *IMAGE), np.float32), np.arange(8))
+    fields = model.init(rng), np.arange(8)[None], np.zeros((1, 8, 1)), requests.GRADIENT, (), None
+    turn = requests.Turn()
+    plain = requests.GradientRequest(*fields)
+    with_turn = requests.GradientRequest(*fields, turn=turn)
+    [alone] = requests.compute_batch(model, samples, [plain])
+    *_, last = requests.compute_batch(model, samples, [plain, with_turn, plain])
+    np.testing.assert_array_equal(last[0], alone[0])
+    assert turn.position.steps == 1
+
+
+def test_a_hook_from_an_optimizer_function_applies_to_stock_layers(tmp_path):
+    """Five workers of a small module would share a `vmap` call, which runs no hooks."""
+
+    def blocking_sgd(module):
+        module[1].bias.register_hook(torch.zeros_like)
+        return torch.optim.SGD(module.parameters(), 0.1)
+
+    module = nn.Sequential(nn.Flatten(), nn.Linear(64, 10))
+    learning = {'model': module, 'optimizer': blocking_sgd, 'backend': 'torch'}
+    trained = train(tmp_path, digits('all_reduce', learning=learning)).arrays['parameters']
+    assert trained[-10:].tolist() == module[1].bias.tolist()
 
 
 def test_jobs_change_no_bit(tmp_path):
