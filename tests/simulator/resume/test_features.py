@@ -56,6 +56,14 @@ SCENARIOS = {
         cluster=GPU_NODES,
     ),
     'gossip_statistics': digits('gossip', servers=0, learning=NOISY_MODEL),
+    'selected_statistics_of_shards': digits(KRUM, servers=2, learning=NOISY_MODEL),
+    'selected_statistics_in_gossip': digits(
+        {'gossip': {'overlay': 'complete', 'aggregation': 'krum'}}, learning=NOISY_MODEL
+    ),
+    'clean_mask_under_crops': digits(
+        learning={**NOISY_MODEL, 'augmentation': {'crop': 1}},
+        adversary={'workers': {'count': 1, 'attack': 'neurotoxin', 'knowledge': 'own'}},
+    ),
     'robust_gossip': digits(
         {'gossip': {'overlay': 'complete', 'aggregation': {'krum': {'f': 1}}}},
         servers=0,

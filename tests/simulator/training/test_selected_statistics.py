@@ -68,3 +68,61 @@ def test_a_rule_without_a_selection_warns_if_the_median_replaces_it(tmp_path):
     plain = scenario({'parameter_server': {'aggregation': 'sign_majority'}}, servers=1, rounds=2)
     [run] = bosphorus.run(plain, out=tmp_path, progress=False).runs
     assert sum('running statistics of batch' in text for text in run.summary['doubts']) == 1
+
+
+def warnings_of(plain, folder):
+    [run] = bosphorus.run(plain, out=folder, progress=False).runs
+    return ' '.join(run.summary.get('doubts', ()))
+
+
+@pytest.mark.parametrize(
+    ('kind', 'options', 'servers', 'warns'),
+    [
+        ('parameter_server', {}, 2, True),
+        ('parameter_server', {'aggregation': 'median'}, 2, False),
+        ('parameter_server', {'buckets': 3}, 1, False),  # the server joins them first
+        ('ddp', {'buckets': 3}, 0, True),
+        ('ddp', {'buckets': 1}, 0, False),
+        ('fedavg', {'local_layers': ['head']}, 1, False),
+    ],
+)
+def test_a_selection_per_slice_warns(tmp_path, kind, options, servers, warns):
+    plain = scenario({kind: {'aggregation': 'krum', **options}}, servers=servers, rounds=2)
+    assert ('separately for each slice' in warnings_of(plain, tmp_path)) == warns
+
+
+def unreported(vectors):
+    return farthest(vectors).vector
+
+
+def unreported_mix(own, received, weights):
+    return unreported(np.stack([own, *received]))
+
+
+@pytest.mark.parametrize(
+    ('rule', 'warns'),
+    [(unreported, True), (unreported_mix, True), (farthest, False), ('median', False)],
+)
+def test_a_gossip_plugin_warns_until_it_reports_its_selection(tmp_path, rule, warns):
+    plain = scenario({'gossip': {'overlay': 'complete', 'aggregation': rule}}, rounds=2)
+    assert ('return `Outcome(model, selected)`' in warnings_of(plain, tmp_path)) == warns
+
+
+@pytest.mark.parametrize(('value', 'warns'), [(1, False), (100, True)])
+def test_outlying_statistics_of_a_selected_sender_warn(tmp_path, value, warns):
+    """FLTrust normalizes the attacker's gradient, but not the variances of its bright images."""
+    plain = scenario({'parameter_server': {'aggregation': 'fltrust'}}, servers=1)
+    plain['learning'] |= {'server_samples': 100, 'partition': {'dirichlet': {'alpha': 0.3}}}
+    plain['adversary'] = {'workers': {'count': 1, 'attack': {'backdoor': {'value': value}}}}
+    assert ('without clipping or trimming' in warnings_of(plain, tmp_path)) == warns
+
+
+def test_edge_servers_and_the_cloud_pass_on_one_clients_statistics(tmp_path):
+    options = {'local_steps': 1, 'edge_rounds': 1}
+    plain = scenario({'hierarchical_fedavg': options}, servers=3, rounds=1)
+    weights, statistics = train_each_worker(plain, 1)
+    options |= {'aggregation': farthest, 'cloud_aggregation': farthest}
+    [run] = bosphorus.run(plain, out=tmp_path, progress=False).runs
+    with np.load(run.folder / 'model.npz') as model:
+        [sender] = np.flatnonzero(np.abs(weights - model['parameters']).max(axis=1) < 2e-4)
+        assert model['statistics'] == pytest.approx(statistics[sender], abs=1e-4)

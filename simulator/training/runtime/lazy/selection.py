@@ -12,12 +12,15 @@ from typing import TYPE_CHECKING
 
 import numpy as np
 
+from simulator.diagnostics.notices import warn
 from simulator.learning.arrays import Floats
 from simulator.robust.arrays import Indices
-from simulator.training.journal.marks import attached_mark, marked, pure
+from simulator.training.journal.marks import PURE, attached_mark, marked, warning
 
 if TYPE_CHECKING:
     from simulator.training.runtime.lazy.vectors import Vector
+
+MAX_SPREADS = 10  # from the senders' median, in units of their median distance to it
 
 
 class Selection:
@@ -38,14 +41,24 @@ class Selection:
 
         All of its *count* entries are NaN if the rule reports no selection.
         """
+        starts = aggregate.graph.aggregated_starts
+        starts.add(aggregate.start)
+        read = warning(partial(self._read_mask, count, is_per_slice=len(starts) > 1))
         # The operand only makes the graph evaluate the rule first.
-        read = pure(partial(self._read_mask, count))
         mask: Vector = aggregate.graph.derive(read, aggregate, length=count, pure=False)
         return mask
 
-    def _read_mask(self, count: int, _aggregate: Floats) -> Floats:
+    def _read_mask(self, count: int, _aggregate: Floats, *, is_per_slice: bool) -> Floats:
         if self._rows is None:
             return np.full(count, np.nan, np.float32)
+        if is_per_slice and len(self._rows) < count:
+            warn(
+                'aggregation: The rule selects senders separately for each slice of the model, so '
+                "a layer can get one sender's weights and another's batch-norm statistics. "
+                'Aggregate whole updates, with one server and `buckets: 1`, or use a model without '
+                'batch normalization.',
+                kind='assumption_violated',
+            )
         return np.isin(np.arange(count), self._rows).astype(np.float32)
 
 
@@ -56,7 +69,9 @@ def over_selected(
 
     Without a selection, it applies *otherwise* to all estimates.
     """
-    return marked(partial(_average_selected, otherwise, weights), attached_mark(otherwise))
+    average = partial(_average_selected, otherwise, weights)
+    mark = attached_mark(otherwise)
+    return warning(average) if mark is PURE else marked(average, mark)
 
 
 def _average_selected(
@@ -71,7 +86,26 @@ def _average_selected(
     is_used = (factors > 0) & np.isfinite(rows).all(axis=1)
     if not is_used.any():
         return finite_median(rows)
-    return np.asarray(np.average(rows[is_used], axis=0, weights=factors[is_used]), rows.dtype)
+    mean = np.asarray(np.average(rows[is_used], axis=0, weights=factors[is_used]), rows.dtype)
+    _warn_if_outlying(mean, rows)
+    return mean
+
+
+def _warn_if_outlying(mean: Floats, rows: Floats) -> None:
+    """Warn if selected outliers dominate the *mean*, which a rule such as FLTrust cannot see."""
+    center = finite_median(rows).astype(float)
+    if not np.isfinite(center).all():
+        return
+    shift = np.linalg.norm(mean - center)
+    spread = finite_median(np.linalg.norm(rows - center, axis=1))
+    # Nearly equal rows have no spread, so the shift must also exceed the statistics themselves.
+    if shift > np.linalg.norm(center) and shift > MAX_SPREADS * spread:
+        warn(
+            'aggregation: The rule selected a sender whose batch-norm statistics are far from the '
+            "others'. They are averaged without clipping or trimming, which can lower the test "
+            'accuracy. To evaluate the rule alone, use a model without batch normalization.',
+            kind='rule_bypassed',
+        )
 
 
 def finite_median(rows: Floats) -> Floats:
