@@ -219,7 +219,7 @@ def _module_path(spec: RunSpec, model: object) -> str | None:
 
     line = f'{model.root} trains with the built-in kernels, because {model.twin_reason}'
     if not is_builtin_update(section.optimizer().update):
-        line += '; local steps with your optimizer run in PyTorch'
+        line += '; PyTorch takes over if your optimizer makes local steps or uses the module'
     if spec.scenario.training.is_custom:
         line += '; PyTorch takes over if the algorithm passes a `step`'
     return line
