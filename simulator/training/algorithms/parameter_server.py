@@ -69,6 +69,7 @@ def serve(node: Node, policy: ClockRule, collector: Collector) -> Steps:
             collector.record(message)
         if gradients := collector.take_gradients():
             aggregate = yield node.aggregate(gradients, 'gradient')
+            del gradients  # or a snapshot would hold them
             factor = policy.factor(collector.staleness)
             # With `blended`, a staleness factor also scales the step of batch-norm statistics.
             node.apply(aggregate if factor == 1 else aggregate.blended(), factor=factor)
