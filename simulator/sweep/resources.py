@@ -31,7 +31,7 @@ LIBRARY_BYTES = 300e6
 TORCH_BYTES = 400e6
 # Model-sized vectors, fitted to measured runs. The benchmark `test_resource_estimate` checks them.
 SHARED_IN_MEMORY = 20  # the global model, its evaluation and the temporaries of a step
-SHARED_IN_SNAPSHOT = 4
+SHARED_IN_SNAPSHOT = 5
 PER_CLIENT = 2.0  # of a federated round, without the optimizer's state
 PER_GRADIENT = 1.5
 PER_OWN_MODEL = 2.5  # in addition to the gradient
