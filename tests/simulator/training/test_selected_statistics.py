@@ -1,12 +1,14 @@
 """A rule that selects senders takes their batch-norm statistics together with their weights."""
 
 from itertools import combinations
+from weakref import WeakSet
 
 import numpy as np
 import pytest
 
 import bosphorus
 from bosphorus.plugin import Outcome
+from simulator.training.runtime.lazy.selection import Selection
 from tests.simulator.training.test_running_statistics import learning_for, scenario
 
 pytestmark = [pytest.mark.slow, pytest.mark.filterwarnings('ignore::bosphorus.BosphorusWarning')]
@@ -126,3 +128,19 @@ def test_edge_servers_and_the_cloud_pass_on_one_clients_statistics(tmp_path):
     with np.load(run.folder / 'model.npz') as model:
         [sender] = np.flatnonzero(np.abs(weights - model['parameters']).max(axis=1) < 2e-4)
         assert model['statistics'] == pytest.approx(statistics[sender], abs=1e-4)
+
+
+@pytest.mark.parametrize('rule', ['krum', 'median'])
+@pytest.mark.parametrize('kind', ['gossip', 'all_reduce'])
+def test_unread_statistics_keep_no_old_aggregates(tmp_path, monkeypatch, kind, rule):
+    aggregates, counts, mask = WeakSet(), [], Selection.mask
+
+    def count_aggregates(selection, aggregate, count):
+        aggregates.add(aggregate)
+        counts.append(len(aggregates))
+        return mask(selection, aggregate, count)
+
+    monkeypatch.setattr(Selection, 'mask', count_aggregates)
+    plain = scenario({kind: {'aggregation': rule}}, rounds=30)
+    bosphorus.run(plain, out=tmp_path, progress=False)
+    assert max(counts) == max(counts[: len(counts) // 3])

@@ -9,6 +9,7 @@ from __future__ import annotations
 from collections.abc import Callable
 from functools import partial
 from typing import TYPE_CHECKING
+from weakref import ref
 
 import numpy as np
 
@@ -29,10 +30,14 @@ class Selection:
     def __init__(self, listener: Callable[[Indices | None], None] | None = None):
         self._listener = listener
         self._rows: Indices | None = None
+        self._has_run = False
+        self._mask: ref[Vector] | None = None  # weak, because the mask refers to this object
 
     def __call__(self, rows: Indices | None) -> None:
         """Record the selected *rows*, or None if the rule reports no selection."""
         self._rows = rows
+        self._has_run = True
+        self._release_aggregate()
         if self._listener is not None:
             self._listener(rows)
 
@@ -46,9 +51,19 @@ class Selection:
         read = warning(partial(self._read_mask, count, is_per_slice=len(starts) > 1))
         # The operand only makes the graph evaluate the rule first.
         mask: Vector = aggregate.graph.derive(read, aggregate, length=count, pure=False)
+        self._mask = ref(mask)
+        self._release_aggregate()
         return mask
 
-    def _read_mask(self, count: int, _aggregate: Floats, *, is_per_slice: bool) -> Floats:
+    def _release_aggregate(self) -> None:
+        """Drop the mask's operand once the rule has run.
+
+        Statistics may be evaluated only before a test, and would keep a model per round until then.
+        """
+        if self._has_run and self._mask is not None and (mask := self._mask()) is not None:
+            mask.operands = ()
+
+    def _read_mask(self, count: int, *_aggregate: Floats, is_per_slice: bool) -> Floats:
         if self._rows is None:
             return np.full(count, np.nan, np.float32)
         if is_per_slice and len(self._rows) < count:
