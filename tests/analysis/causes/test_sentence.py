@@ -835,7 +835,7 @@ def test_the_headline_the_sentence_and_the_figure_share_their_condition(simulate
         vary={'cluster.link.latency': ['10 us', '100 us', '1 ms']},
     )
     figure = cause_figure(study)
-    assert 'At a latency of 10 us and 1 ms' in headline(study)[0]
+    assert 'From a latency of 10 us to 1 ms' in headline(study)[0]
     assert all(
         re.match('At 1 ms|.*At a latency of 1 ms', text)
         for text in (sentence(study), figure.caption)

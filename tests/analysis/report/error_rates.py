@@ -75,7 +75,9 @@ def claims(values, **options):
     """Return the pairs (ahead, behind) of variants that a report separates."""
     study = study_of(values, **options)
     if 'baseline' in options or 'reference' in options:
-        pairs = answer_of(study).unstated  # the winners are a family of their own
+        answer = answer_of(study)
+        # A sweep also states its winners, which are the family of `along_an_axis`.
+        pairs = answer.comparisons if study.compared else answer.unstated
         return {(a.index, b.index) for a, b, test in pairs if test.significant}
     rankings = verdicts(study.criterion, study.design)
     if not study.compared:  # of several conditions, the headline names only winners

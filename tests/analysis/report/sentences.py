@@ -67,7 +67,8 @@ def disagreements(sentence, table):
 
     wrong = [name for name in re.findall(NAME, text) if not cells_of(name)]
     results = re.findall(f'(?<!at ){NUMBER}(?: rounds)? (?:for|with) {NAME}', text)
-    results += [(*value, name) for name, *value in re.findall(f'^{NAME}[^:]*: {NUMBER}', text)]
+    winners = (re.match(f'{NAME}[^:]*: {NUMBER}', sentence) for sentence in text.split('. '))
+    results += [(winner[2], winner[3] or '', winner[1]) for winner in winners if winner]
     wrong += [(*value, name) for *value, name in results if not is_among(*value, cells_of(name))]
     printed = ' '.join([labels, *(cell.text + cell.suffix for cell in cells_of(''))])
     return wrong + [

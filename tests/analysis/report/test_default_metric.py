@@ -45,7 +45,7 @@ def test_all_variants_have_the_default_metric(tmp_path, names):
 
 
 def test_the_throughput_of_a_plan_includes_its_checkpoints_and_failures(tmp_path):
-    crash = {'crash': {'devices': [1], 'at': '1.2 s', 'down': '20 s'}}
+    crash = {'crash': {'devices': [1], 'at': '1.2 s', 'until': '20 s'}}
     scenario = VARIANTS['planned'] | {
         'cluster': {'topology': {'star': {'workers': 4}}, 'device': 'v100', 'faults': [crash]},
         'checkpoint': {'every': '2 steps', 'save': '1 s', 'restart': '5 s'},

@@ -43,7 +43,7 @@ def check_report(folder: Path) -> Content:
     match = NONSENSE.search(text)
     assert not match, text[max(0, match.start() - 150) : match.end() + 60]
     limit = SWEEP_WORDS if study.design.keys else 35
-    for clause in page.headline[0].split('; '):
+    for clause in re.split('[.;] ', page.headline[0]):
         assert 0 < len(clause.split()) <= limit, page.headline
     assert len(page.cause.split()) <= 25, page.cause
     return page

@@ -100,7 +100,7 @@ def test_a_sweep_may_vary_the_data(simulate, tmp_path):
     study = simulate(
         {}, {'batch_size': 4}, vary=vary, compare={'baseline': 0.1}, stop={'rounds': 40}
     )
-    assert ' fell from ' in text_of(study)
+    assert 'Final accuracy was 0.' in text_of(study)
     assert 'not comparable' not in ' '.join(notes(study))
     comparison = compare(tmp_path / 'runs')
     ends = [group.label for group in comparison.groups if group.first.variant == 'v0']

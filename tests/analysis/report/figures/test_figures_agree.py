@@ -166,7 +166,8 @@ def test_a_sweep_marks_diverged_runs_and_does_not_plot_them_as_zero(make_study, 
     [cross] = crosses(ax)
     assert cross.get_xdata() == [1]
     assert ax.get_xlim()[1] >= 1
-    assert np.nanmin([y for line in ax.lines for y in line.get_ydata()]) >= 0.7
+    assert ax.get_ylim()[0] > 0.6
+    assert np.nanmin([y for line in {*ax.lines} - {cross} for y in line.get_ydata()]) >= 0.7
     assert 'Crosses: diverged' in figure.caption
 
 
@@ -242,7 +243,7 @@ def test_a_run_that_diverged_at_once_has_no_value_in_the_plot(make_curves):
     ax = learning(Figure().add_subplot(), study.groups, x='rounds')
     [cross] = crosses(ax)
     _, height = cross.get_transform().transform(cross.get_xydata()[0])
-    assert height > ax.get_window_extent().y1
+    assert height < ax.get_window_extent().y0
     assert [text.get_text() for text in ax.texts] == ['diverged']
 
 

@@ -57,7 +57,8 @@ def test_the_race_fills_the_figure_and_the_details_have_the_whole_runs(tmp_path,
             assert 0 < max(tooltips['x']) <= 1.001 * end
     details = {figure.title: figure for part in page.sections for figure in part.figures}
     whole = details[page.figure.title.removesuffix(' up to the target')]
-    assert whole.panels[0].draw(Figure().subplots()).get_xlim()[1] >= ROUNDS
+    draw, ends = whole.panels[0].draw, {'rounds': ROUNDS, 'seconds': totals.simulated_seconds.max()}
+    assert draw(Figure().subplots()).get_xlim()[1] >= ends[draw.keywords['x']]
 
 
 @pytest.mark.parametrize(

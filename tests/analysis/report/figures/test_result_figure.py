@@ -51,7 +51,9 @@ def test_the_axis_fits_final_scores_but_starts_at_zero_for_costs(sweep):
     assert sweep.plot(x=COUNT, y='time_per_round', ax=panel(400, 300)[1]).get_ylim()[0] == 0
 
 
-def test_the_updates_used_follow_the_result(sweep):
+def test_the_updates_used_follow_the_result(tmp_path):
+    krum = {'training': {'parameter_server': {'aggregation': {'krum': {'f': 1}}}}}
+    sweep = simulate(BACKDOOR | krum | {'vary': {COUNT: [0, 1]}}, tmp_path)
     page = content(sweep._study())
     rows = arrange_figures(page.study, page.figure, page.explanation)
     assert [[figure.key for figure in row] for row in rows] == [['backdoor'], ['updates-used']]

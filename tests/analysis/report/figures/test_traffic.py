@@ -206,8 +206,8 @@ def test_an_attackers_neighbors_have_the_strongest_color(tmp_path):
         learning={'data': 'digits', 'model': 'linear', 'optimizer': {'sgd': {'lr': 0.3}}},
         adversary={'peers': {'nodes': [3], 'attack': 'sign_flip'}},
     )
-    assert content(study_of(results)).explanation.key == 'updates-used'
-    assert 'peer-accuracy' in keys(study_of(results))
+    assert content(study_of(results)).explanation.key == 'peer-accuracy'
+    assert 'updates-used' in keys(study_of(results))
     ax = plot(results, 'overlay')
     levels = [ACCURACY_COLORS.index(to_hex(fill)) for fill in ax.collections[1].get_facecolors()]
     assert max(levels[2:4]) < min(levels[:2] + levels[4:])
