@@ -2,15 +2,19 @@
 
 The manifest's `edit` has the name of the `file`, and hashes of what it held when the run was last
 requested: all its `settings`, those of the run's `variant`, and its `search`. `overrides` is a hash
-of the command's overrides. No hash covers seeds, comments or the `compare` section.
+of the command's overrides, and `search` includes those of its section. `listed` has a hash per
+variant name and varied value in the file, and `used` has those of this run. No hash covers seeds,
+comments or the `compare` section.
 """
 
 from __future__ import annotations
 
 import json
 from collections import defaultdict
-from collections.abc import Iterable, Mapping
+from collections.abc import Iterable, Iterator, Mapping
 from typing import Any
+
+from simulator.results.traces import last_requested
 
 Manifest = Mapping[str, Any]
 
@@ -20,25 +24,37 @@ def find_edited_files(manifests: Iterable[Manifest]) -> list[str]:
 
     Reusing a run updates its `edit`. So if a command is repeated after an edit, only the runs that
     it no longer requests keep the earlier hash. Runs of different commands conflict only if their
-    variant was edited in between.
+    variant was edited in between, or if the file no longer lists their variant or varied values.
     """
     hashes: dict[tuple[str, str], dict[str, set[str]]] = defaultdict(lambda: defaultdict(set))
+    manifests = [manifest for manifest in manifests if isinstance(manifest.get('edit'), Mapping)]
     for manifest in manifests:
-        if not isinstance(edit := manifest.get('edit'), Mapping):
-            continue
+        edit = manifest['edit']
         command = edit.get('overrides'), has_tuned_rate(manifest)
         for part, scope in ('settings', command), ('variant', manifest['variant']):
             key = str(edit.get('file')), repr([manifest['scenario'], part, scope])
             hashes[key][_configuration(manifest)].add(str(edit.get(part)))
     mixed = (file for (file, _), own in hashes.items() if not set.intersection(*own.values()))
-    return [*dict.fromkeys(mixed)]
+    return [*dict.fromkeys([*mixed, *_files_with_removed_values(manifests)])]
+
+
+def _files_with_removed_values(manifests: Iterable[Manifest]) -> Iterator[str]:
+    """Yield the file of each experiment with a variant or value that its latest edit lacks."""
+    listed: dict[tuple[str, str], set[str]] = {}
+    used: dict[tuple[str, str, str], set[str]] = {}
+    for manifest in sorted(manifests, key=last_requested):  # the latest request stays
+        edit = manifest['edit']
+        study = str(edit.get('file')), str(manifest['scenario'])
+        listed[study] = {*str(edit.get('listed', '')).split()}
+        used[*study, _configuration(manifest)] = {*str(edit.get('used', '')).split()}
+    return (file for (file, name, _), values in used.items() if values - listed[file, name])
 
 
 def describe_edits(file: str, argument: str) -> str:
     """Return the warning about an edited *file*, which advises passing the *argument*."""
     return (
         f'Some runs come from an earlier edit of {file}. To use only the runs that the file '
-        f'describes now, pass {argument}.'
+        f'describes now, pass its path, as in {argument}.'
     )
 
 

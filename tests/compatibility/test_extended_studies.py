@@ -90,6 +90,14 @@ def test_only_a_listed_default_splits_a_stored_study(releases, commit, tmp_path)
             assert_extends(study, file, plugins)
 
 
+def test_a_file_selects_its_runs_despite_a_former_default_without_effect(releases):
+    home = releases / 'e252401c'
+    study = home / 'runs' / 'long_outage'
+    selected = bosphorus.load(study, scenario=home / 'inputs' / 'long_outage.yaml')
+    assert selected.runs[0].scenario['cluster']['bypass_direct_links']
+    assert selected.folders == bosphorus.load(study).folders
+
+
 PLUGIN = """from bosphorus.plugin import algorithm
 
 def worker(node):

@@ -114,6 +114,20 @@ def test_an_edit_is_noticed_between_commands_with_different_overrides():
     assert 'earlier edit' in load()[1][0]
 
 
+@pytest.mark.parametrize('edit', [('100 Mb/s, ', ''), ('  server:', '  renamed:')])
+def test_a_removed_value_is_noticed_between_commands_with_different_overrides(edit):
+    run()
+    run(STUDY.replace(*edit), sets=['compare.by=final_loss'])
+    assert 'earlier edit' in load()[1][0]
+
+
+def test_overrides_of_the_sweep_are_no_earlier_edit():
+    run(sets=[f'vary.{BANDWIDTH}=[5 Mb/s]', 'variants.peers.training=gossip'])
+    run()
+    run(sets=['variants.server=null', f'{BANDWIDTH}=1 Gb/s'])
+    assert not load()[1]
+
+
 def test_overrides_and_additions_are_no_earlier_edit():
     run()
     run(sets=['learning.optimizer.lr=0.5'])
@@ -131,15 +145,59 @@ def test_runs_that_the_file_describes_but_the_folder_lacks_are_reported():
     folders, [warning] = load(scenario='study.yaml')
     assert folders == stored
     assert '4 of its 8 runs' in warning
-    Path('study.yaml').write_text(STUDY.replace('0.01', '0.5'))
-    with pytest.raises(bosphorus.BosphorusError, match='No stored run has the settings'):
+
+
+@pytest.mark.parametrize(
+    ('text', 'reason'),
+    [
+        (SINGLE.replace('0.01', '0.5'), 'differs in `learning.optimizer.sgd.lr`.'),
+        (SINGLE.replace('parameter_server', 'gossip'), '`training`'),
+        (SINGLE + 'name: copy', "Expected the name 'copy', found 'study'."),
+        (SINGLE + 'seed: 4', 'Expected the seed 4, found 0.'),
+        (SINGLE + 'search: {over: {learning.batch_size: [4, 8]}}', 'differ in their `search`'),
+    ],
+    ids=['option', 'component', 'name', 'seed', 'search'],
+)
+def test_a_file_without_stored_runs_names_the_difference(text, reason):
+    run(SINGLE)
+    Path('study.yaml').write_text(text)
+    with pytest.raises(bosphorus.BosphorusError, match=re.escape(reason)):
         load(scenario='study.yaml')
+
+
+def test_an_input_file_must_be_unchanged_or_absent():
+    data = Path('data.csv')
+    data.write_text('x,y\n' + ''.join(f'{row},{row % 2}\n' for row in range(50)))
+    stored = run(SINGLE.replace('digits', '{csv: {path: data.csv, target: y}}')).folders
+    data.write_text(data.read_text() + '7,0\n')
+    with pytest.raises(bosphorus.BosphorusError, match='the content of an input file'):
+        load(scenario='study.yaml')
+    data.unlink()
+    assert load(scenario='study.yaml') == (stored, [])
+
+
+def test_a_file_selects_only_the_values_that_its_search_chose_last():
+    text = SINGLE.replace('parameter_server', '{parameter_server: {aggregation: scaled}}')
+    text += 'search: {seeds: 1, over: {learning.optimizer.lr: [0.01, 0.2]}}'
+    for factor, rate in (-1, 0.01), (1, 0.2):
+        rule = f'def scaled(vectors):\n    return {factor} * vectors.mean(axis=0)\n'
+        Path('rule.py').write_text(f"{rule}BOSPHORUS = {{'aggregation': {{'scaled': scaled}}}}")
+        [current] = run(text, plugins=['rule.py']).runs
+        assert current.scenario['learning']['optimizer']['sgd']['lr'] == rate
+    assert load(scenario='study.yaml', plugins=['rule.py']) == ((current.folder,), [])
+
+
+def test_the_table_of_a_selection_states_its_condition(sweep):
+    text = ' '.join(repr(sweep.select({BANDWIDTH: '1 Gb/s'})).split())
+    assert f'All results are for {BANDWIDTH} = 1 Gb/s.' in text
+    assert 'All results' not in repr(sweep)
 
 
 def test_a_file_selects_the_runs_of_its_own_search():
     searched = SINGLE + 'search: {seeds: 1, over: {learning.optimizer.lr: [0.1, 0.2]}}'
     first = run(searched).folders
     run(searched.replace('0.1, 0.2', '0.3, 0.4'))
+    run(searched, sets=['search={over: {learning.optimizer.lr: [0.5, 0.6]}}'])
     run(SINGLE)
     Path('study.yaml').write_text(searched)
     assert load(scenario='study.yaml') == (first, [])

@@ -5,6 +5,8 @@ from __future__ import annotations
 from collections.abc import Iterator
 from typing import Final
 
+from analysis.arrangement.factors import find_unreached_variants
+from analysis.arrangement.groups import plain
 from analysis.metrics.clients import deltas
 from analysis.metrics.dips import RECOVERED
 from analysis.metrics.tuning import rate_walk
@@ -16,7 +18,7 @@ from analysis.report.tables.columns import RECOVERY
 from analysis.report.tables.results import Table, shown_conditions, shows_epsilon
 from analysis.report.tables.versus import Versus
 from analysis.values.scored_data import mixed_scopes_note, scored_data_note
-from analysis.wording.text import at_delta, format_range
+from analysis.wording.text import at_delta, format_range, join_items
 from simulator.results.measures import MEASURES, METRICS
 
 RECOVERY_NOTE: Final = (
@@ -29,7 +31,7 @@ UPPER_BOUND: Final = (
 
 def caption(study: Study, table: Table) -> str:
     """Return a few short sentences on how to read *table*, ending with its own note."""
-    sentences = [*_scope(study, table), _seeds(study, table)]
+    sentences = [*_scope(study, table), *_hidden_settings(study), _seeds(study, table)]
     return ' '.join(filter(None, [*sentences, table.note]))
 
 
@@ -67,6 +69,20 @@ def _scope(study: Study, table: Table) -> Iterator[str]:
     if has_rounds and criterion.to_target and not study.missed:
         is_missed = any(map(criterion.failed_seeds, study.groups))
         yield f'Rounds count until the target{", or all if a seed missed it" * is_missed}.'
+
+
+def _hidden_settings(study: Study) -> Iterator[str]:
+    """State the varied keys that a selection has fixed, and the variants that a key skips."""
+    groups = study.groups
+    fixed = [
+        f'{key} = {plain(value)}'
+        for key, value in groups[0].vary.items()
+        if all(key in group.vary and group.vary[key] == value for group in groups)
+    ]
+    if fixed and len(groups) > 1:
+        yield f'All results are for {join_items(fixed)}.'
+    for key, variants in find_unreached_variants(groups).items():
+        yield f'The key {key} does not apply to {join_items(variants)}.'
 
 
 def _shows_score(study: Study, table: Table) -> bool:

@@ -347,6 +347,22 @@ def test_an_override_of_a_later_command_is_one_column(run, tmp_path):
     assert [*totals.samples] == [*totals['training.local_steps'] * 3 * 8 * 32]
 
 
+@pytest.mark.slow
+@pytest.mark.parametrize(
+    'sections',
+    [
+        {'vary': {'training.overlay': ['ring', 'line']}},
+        {'vary': {'training.overlay': ['ring']}},
+        {'overrides': {'training.overlay': {'erdos_renyi': {'probability': 0.9}}}},
+    ],
+)
+def test_the_table_names_the_variants_that_lack_an_option(run, sections):
+    results = run(variants=algorithms('gossip', 'ddp', own=own_gossip), **sections)
+    text = ' '.join(repr(results).split())
+    assert 'The key training.overlay does not apply to ddp.' in text
+    assert text.count('The key') == 1
+
+
 def first_row(rows):
     return rows[0]
 
