@@ -69,7 +69,8 @@ def lasa(
     Checked against
     ---------------
     authors' code
-        The code of the paper, also run. The results were equal on 25 of 30 inputs.
+        `JiiahaoXU/LASA` at 7499ead, also run. With our handling of ties, it gave the same accuracy
+        under `adaptive_search`. That attack also breaks the unchanged code, though in fewer seeds.
 
     Examples
     --------

@@ -165,13 +165,17 @@ def _mutate(plan: Plan, dimension: int, rng: np.random.Generator) -> Plan:
 
 
 def _sample_plan(attackers: int, dimension: int, rng: np.random.Generator) -> Plan:
-    """Return a new plan, in which all attackers have the same coefficients."""
+    """Return a new plan, in which the attackers differ only in their decoys and scales."""
     directions = len(REVERSED_MEAN)
     row = rng.normal(size=directions) * rng.lognormal(size=directions)
     width = int(dimension ** rng.random()) if rng.random() < 0.15 else dimension
     start = int(rng.integers(dimension - width + 1))
     row *= np.sqrt(dimension / width)  # the same norm in fewer coordinates
-    return Plan(np.tile(row, (attackers, 1)), start, start + width, rng.random() < 0.3)
+    is_disguised = rng.random() < 0.3
+    coefficients = np.tile(row, (attackers, 1))
+    if rng.random() < 0.3:  # large, unequal vectors inflate a threshold that adapts to the inputs
+        coefficients *= rng.lognormal(size=(attackers, 1)) * 10 ** rng.uniform(0, 2)
+    return Plan(coefficients, start, start + width, is_disguised)
 
 
 def _norm(vector: Vector) -> float:
