@@ -303,8 +303,9 @@ def _show_needs(specs: Sequence[RunSpec], runs: Sequence[Mapping[str, Any]]) -> 
         f'the study needs about {rough_bytes(needs.memory)} of memory per job{disk}; this machine '
         f'has {needs.describe_machine()}'
     )
-    if any(spec.scenario.training.is_custom for spec in specs):
-        click.echo("a plug-in's undeclared state is not counted; `run --dry-run` measures memory")
+    has_torch = any('device_type' in (run['model'] or ()) for run in runs)
+    if has_torch or any(spec.scenario.training.is_custom for spec in specs):
+        click.echo("only `run --dry-run` counts a module's activations and a plug-in's own state")
     for message in needs.warnings():
         click.echo(f'warning: {message}')
 

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import json
 from collections.abc import Iterator, Sequence
-from contextlib import contextmanager
+from contextlib import contextmanager, suppress
 from pathlib import Path
 from threading import Timer
 from typing import TYPE_CHECKING, Any, NamedTuple
@@ -120,8 +120,10 @@ def _estimate_all(jobs: Sequence[Job]) -> tuple[dict[Path, Estimate], list[Resou
             predicted[configuration] = run_resources(setup)
             if predicted[configuration].process_memory > total_memory():
                 measured[configuration] = Estimate(None, 0.0)  # a trial would exhaust the memory
-            elif has_long_rounds(setup):  # their traces are small next to the model
-                measured[configuration] = Estimate(timer.run_seconds(setup), 0.0)
+            elif has_long_rounds(setup):
+                # A module may train only within its algorithm. A trial reports any real error.
+                with suppress(Exception):
+                    measured[configuration] = timer.estimate(setup)
             del setup  # its dataset would count as memory of the trials
     tried = [job for job in jobs if job.configuration not in measured]
     for job, trial in zip(tried, estimate(tried, _execute_announced), strict=True):

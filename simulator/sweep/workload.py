@@ -7,10 +7,12 @@ from time import monotonic
 from typing import NamedTuple
 
 from simulator.diagnostics.notices import collect_warnings
+from simulator.host.memory import peak_memory
 from simulator.scenario.build.experiment import build_learning
 from simulator.scenario.build.setup import RunSetup
 from simulator.scenario.checks.errors.lower_bounds import GRADIENT_COST
 from simulator.scenario.sections.batches import batch_sizes
+from simulator.sweep.estimate import Estimate
 from simulator.sweep.single_job import one_thread
 
 LONG_ROUND_FLOPS = 3e11  # about ten seconds on one core, and a trial needs two rounds
@@ -91,17 +93,19 @@ class GradientTimer:
     def __init__(self) -> None:
         self._per_sample: dict[tuple[object, ...], float] = {}
 
-    def run_seconds(self, setup: RunSetup) -> float:
-        """Return the time of a run's training and evaluations."""
+    def estimate(self, setup: RunSetup) -> Estimate:
+        """Time a run's training and evaluations. Its few rounds leave small traces."""
         workload, model = workload_of(setup), setup.model
         section = setup.scenario.learning
         key = section and section.backend, model.dimension, model.forward_flops, workload.batch_size
+        earlier_peak = peak_memory()
         if key not in self._per_sample:
             self._per_sample[key] = _seconds_per_sample(setup)
         data, _ = setup.partition
         tested = workload.evaluations * len(data.test.inputs)
         trained = workload.rounds * workload.round_samples
-        return self._per_sample[key] * (trained + tested / GRADIENT_COST)
+        seconds = self._per_sample[key] * (trained + tested / GRADIENT_COST)
+        return Estimate(seconds, 0.0, peak if (peak := peak_memory()) > earlier_peak else 0.0)
 
 
 def _seconds_per_sample(setup: RunSetup) -> float:
