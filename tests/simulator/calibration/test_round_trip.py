@@ -208,3 +208,17 @@ def test_steps_on_slow_links_come_back_under_ddp_and_predict_fast_links(tmp_path
         }
         simulated = run(scenario).summary['step_range']['seconds']
         assert simulated == pytest.approx(ddp_step_seconds(gpus, 8, gbps), rel=0.2)
+
+
+def test_runs_on_one_gpu_keep_their_measured_speed(tmp_path):
+    header = ['gpus', 'network_gbps_per_node', *MODEL, 'global_batch_size', 'micro_batch_size']
+    rows = [[*header, 'step_seconds']]
+    for batch in 2, 4, 8:
+        step = 15 * ddp_step_seconds(1, batch, 25)
+        rows.append([1, 25, *MODEL.values(), batch, batch, step])
+    table, profile = tmp_path / 'runs.csv', tmp_path / 'profile.yaml'
+    table.write_text('\n'.join(','.join(map(str, row)) for row in rows))
+    arguments = [str(table), '--out', str(profile), '--device', 'A100']
+    assert CliRunner().invoke(calibrate, arguments, catch_exceptions=False).exit_code == 0
+    speed = yaml.safe_load(profile.read_text())['sustained_flops']
+    assert float(speed.removesuffix(' Tflop/s')) == pytest.approx(150 / 15, rel=0.01)
