@@ -144,3 +144,19 @@ def test_unread_statistics_keep_no_old_aggregates(tmp_path, monkeypatch, kind, r
     plain = scenario({kind: {'aggregation': rule}}, rounds=30)
     bosphorus.run(plain, out=tmp_path, progress=False)
     assert max(counts) == max(counts[: len(counts) // 3])
+
+
+def test_selected_statistics_are_weighted_like_their_updates(tmp_path):
+    def first_two(vectors, weights):
+        return Outcome(np.average(vectors[:2], axis=0, weights=weights[:2]), [0, 1])
+
+    options = {'local_steps': 1}
+    plain = scenario({'fedavg': options}, servers=1, rounds=1)
+    plain['learning']['partition'] = {'dirichlet': {'alpha': 0.5}}
+    weights, statistics = train_each_worker(plain, 1)
+    options['aggregation'] = first_two
+    [run] = bosphorus.run(plain, out=tmp_path, progress=False).runs
+    with np.load(run.folder / 'model.npz') as model:
+        fractions, *_ = np.linalg.lstsq(weights.T, model['parameters'], rcond=None)
+        assert fractions.max() > 0.52
+        assert model['statistics'] == pytest.approx(fractions @ statistics, abs=1e-5)

@@ -126,8 +126,9 @@ def test_a_plugins_trigger_gets_a_caveat_only_under_crops(tmp_path, data):
     assert 'assumption_violated' not in plain.get('warning_kinds', ())
 
 
-def test_the_order_is_reported_as_unused_without_crops(tmp_path, data):
-    summary = summarize(tmp_path, data, {'dba': {'before_crop': True}}, augmentation=None)
+@pytest.mark.parametrize('attack', ['backdoor', 'dba', 'model_replacement', 'neurotoxin'])
+def test_the_order_is_reported_as_unused_without_crops(tmp_path, data, attack):
+    summary = summarize(tmp_path, data, {attack: {'before_crop': True}}, augmentation=None)
     assert 'no_effect' in summary['warning_kinds']
 
 
@@ -156,3 +157,28 @@ def test_neurotoxin_needs_no_honest_update_for_its_mask(tmp_path, training, serv
     }
     totals = bosphorus.run(scenario, out=tmp_path, progress=False).totals()
     assert totals['attack_success_rate'].tolist() == pytest.approx([0.94, 0.94], abs=0.15)
+
+
+def test_neurotoxin_masks_the_largest_entries_of_its_clean_gradient(tmp_path, data):
+    def received_gradients(attack):
+        calls = []
+
+        def record(vectors):
+            calls.append(vectors.copy())
+            return vectors.mean(axis=0)
+
+        scenario = {
+            'stop': {'rounds': 1},
+            'cluster': {'topology': {'star': {'workers': CLIENTS, 'servers': 1}}},
+            'learning': {'data': data, 'model': 'linear', 'batch_size': 'full', 'optimizer': 'sgd'},
+            'training': {'parameter_server': {'aggregation': record}},
+            'adversary': {'workers': {'count': 1, 'attack': attack, 'knowledge': 'own'}},
+        }
+        bosphorus.run(scenario, out=tmp_path, progress=False)
+        return calls[-1]
+
+    clean = received_gradients('none')
+    rows, masked = np.nonzero(received_gradients({'neurotoxin': {'masked': 0.01}}) == 0)
+    [attacker] = set(rows)
+    count = round(0.01 * clean.shape[1])
+    assert set(masked) == set(np.abs(clean[attacker]).argsort()[-count:])
