@@ -172,7 +172,7 @@ class _InputStore:
                 keys = [self._session, digest, str(index)]  # as in `InputUpload`
                 request = self._worker.scheduler.get_metadata(keys=keys)
                 file.write(asyncio.run_coroutine_threadsafe(request, loop).result(CHUNK_SECONDS))
-        self._by_digest[digest] = partial.replace(path)
+        self._by_digest[digest] = _replace(partial, path)
 
 
 class _Process:
@@ -316,6 +316,15 @@ def _worker() -> Any:
     return get_worker()
 
 
+def _replace(source: Path, target: Path) -> Path:
+    """Rename with retries, like `portability.replace_file`, which this module may not import."""
+    for _ in range(10):
+        with suppress(PermissionError):
+            return source.replace(target)
+        time.sleep(0.1)
+    return source.replace(target)
+
+
 def _unpack_code(digest: str, archive: bytes) -> Path:
     """Unpack the code archive unless this machine already has it, and return its folder.
 
@@ -327,9 +336,11 @@ def _unpack_code(digest: str, archive: bytes) -> Path:
         fresh = Path(tempfile.mkdtemp(prefix='bosphorus-code-'))
         _unpack(archive, fresh)
         try:
-            fresh.rename(home)
-        except OSError:  # another task was faster
+            _replace(fresh, home)
+        except OSError:
             shutil.rmtree(fresh, ignore_errors=True)
+            if not home.exists():  # otherwise another task was faster
+                raise
     if user is not None and home.lstat().st_uid != user:
         raise RuntimeError(
             f'The code folder {home} belongs to another user. Set `TMPDIR` on the workers to '

@@ -8,6 +8,8 @@ import subprocess
 import sys
 from contextlib import closing, contextmanager
 from pathlib import Path, PureWindowsPath
+from types import SimpleNamespace
+from zipfile import ZipFile
 
 import pytest
 from click.testing import CliRunner
@@ -16,6 +18,7 @@ import bosphorus
 from simulator.cli import COMMANDS, main
 from simulator.host import portability
 from simulator.recording.store import _sqlite_uri
+from simulator.sweep.remote import remote_task
 
 ALPHA = '\N{GREEK SMALL LETTER ALPHA}'
 STUDY = f"""\
@@ -196,3 +199,21 @@ def test_a_run_and_its_report_outlast_a_scanner(monkeypatch):
     assert result.exit_code == 0, result.output
     assert Path('runs/study/report.html').is_file()
     assert sum(waits) == pytest.approx(len(held_until))
+
+
+def test_a_dask_worker_outlasts_a_scanner(monkeypatch, tmp_path):
+    replace, waits = Path.replace, []
+
+    def replace_after_scan(source, target):
+        if sum(waits) < 0.9:
+            raise PermissionError(13, 'Access is denied')
+        return replace(source, target)
+
+    monkeypatch.setattr(Path, 'replace', replace_after_scan)
+    monkeypatch.setattr(remote_task, 'time', SimpleNamespace(sleep=waits.append))
+    monkeypatch.setattr('tempfile.tempdir', str(tmp_path))
+    with ZipFile(tmp_path / 'code.zip', 'w') as archive:
+        archive.writestr('rules.py', 'f = 1')
+    home = remote_task._unpack_code('digest', (tmp_path / 'code.zip').read_bytes())
+    assert waits
+    assert (home / 'rules.py').read_text() == 'f = 1'
