@@ -199,8 +199,56 @@ def test_milestones_equal_those_of_pytorch_which_takes_no_units(remaining):
     options = {'milestones': [10, 17]}
     expected = remaining({MultiStepLR: options}, 'ddp')
     assert remaining({'step': options}, 'ddp') == pytest.approx(expected)
-    with pytest.raises(bosphorus.ScenarioError, match='`milestones` of `step`'):
-        remaining({MultiStepLR: {'milestones': ['3 epochs']}}, 'ddp')
+    with pytest.warns(bosphorus.BosphorusWarning, match='`milestones` of `step`'):
+        assert remaining({MultiStepLR: {'milestones': ['9 epochs']}}, 'ddp') == after([1] * 24)
+
+
+def test_a_plugin_in_the_wrong_unit_warns(remaining):
+    def ramp(*, length: int):
+        return lambda done: min(1, (done + 1) / length)
+
+    def decay():
+        return lambda done: 0.1 ** (done // 2)
+
+    with pytest.warns(bosphorus.BosphorusWarning, match='still rising.*at 0.25 times'):
+        remaining({ramp: {'length': 96}}, 'ddp')
+    assert remaining({ramp: {'length': 24}}, 'ddp') == after((STEP + 1) / 24)
+    with pytest.warns(bosphorus.BosphorusWarning, match='1e-06 times its peak'):
+        remaining(decay, 'ddp')
+
+
+@pytest.mark.torch
+@pytest.mark.parametrize('is_returned', [False, True], ids=['lr_schedule', 'returned'])
+@pytest.mark.parametrize(
+    ('name', 'option', 'typed', 'meant', 'message'),
+    [
+        ('StepLR', 'step_size', 2, 8, '1e-06 times its peak'),
+        ('LinearLR', 'total_iters', 230, 8, 'still rising.*at 0.4 times'),
+        ('CosineAnnealingLR', 'T_max', 6, 24, 'rose again'),
+    ],
+)
+def test_a_pytorch_optimizers_scheduler_in_the_wrong_unit_warns(
+    remaining, is_returned, name, option, typed, meant, message
+):
+    import torch
+
+    scheduler = getattr(torch.optim.lr_scheduler, name)
+
+    def run(length):
+        def with_scheduler(module):
+            optimizer = torch.optim.SGD(module.parameters(), LR)
+            return optimizer, scheduler(optimizer, **{option: length})
+
+        model = torch.nn.Linear(1, 1, bias=False)
+        if is_returned:
+            training = {'fedavg': {'local_steps': 2}}
+            return remaining('constant', training, model=model, optimizer=with_scheduler)
+        optimizer = {torch.optim.SGD: {'lr': LR}}
+        return remaining({scheduler: {option: length}}, 'ddp', model=model, optimizer=optimizer)
+
+    with pytest.warns(bosphorus.BosphorusWarning, match=message):
+        run(typed)
+    assert run(meant) < 0.7
 
 
 def test_invalid_lengths_are_rejected(remaining):

@@ -3,11 +3,14 @@
 from __future__ import annotations
 
 import sys
+import threading
 from collections.abc import Callable, Mapping, Sequence
 from operator import methodcaller
 from typing import Any, NamedTuple
 
 from simulator.diagnostics.errors import DataError
+from simulator.diagnostics.messages import USER_CODE, no_effect
+from simulator.diagnostics.notices import warn
 from simulator.diagnostics.tracebacks import described_error, place_of
 from simulator.host.torch_internals import mark_as_stepped
 from simulator.learning.optimizers.optimizer import NEXT_STEP, Position
@@ -17,6 +20,7 @@ Step = Callable[[Any], object]
 STEP: Step = methodcaller('step')
 
 INTERVALS = ('step', 'epoch', 'round')
+MAX_COSINE_LENGTHS = 3  # a client with a large shard takes more steps than the average one
 _SCHEDULER_KEYS = (
     *('scheduler', 'interval', 'frequency'),
     *('monitor', 'strict', 'reduce_on_plateau', 'name'),
@@ -65,6 +69,7 @@ class Configuration:
                     'Create it for the optimizer that the function returns.'
                 )
             mark_as_stepped(inner)  # a new optimizer may join a schedule in progress
+            _warn_of_string_milestones(item)
 
     @property
     def counted_steps(self) -> int:
@@ -94,6 +99,27 @@ class Configuration:
             index = (count - 1) % period + 1 if frequency <= period else count
             if own_interval == interval and index % frequency == 0:
                 _step(scheduler, step, f'{interval} {count}')
+                _warn_of_repeated_cosine(scheduler, interval)
+
+
+class AppliedFactors:
+    """Records the highest factor that an optimizer's schedulers have applied in each round."""
+
+    _lock = threading.Lock()  # workers step in several threads
+
+    def __init__(self) -> None:
+        self.by_round: dict[int, float] = {}
+        self.interval = 'round'
+
+    def record(self, configuration: Configuration, rounds: int) -> None:
+        """Record the step that *configuration* has just taken, after *rounds* completed rounds."""
+        self.interval = configuration.schedulers[0].interval
+        for group in configuration.optimizer.param_groups:
+            full = group.get('max_lr', group.get('initial_lr'))  # `OneCycleLR` starts below it
+            if full and group.get('lr') is not None:
+                factor = float(group['lr'] / full)
+                with self._lock:
+                    self.by_round[rounds] = max(factor, self.by_round.get(rounds, 0.0))
 
 
 class TorchSchedule:
@@ -119,13 +145,6 @@ class TorchSchedule:
                 f'{place_of(error)}The scheduler in `learning.lr_schedule` cannot be created: '
                 f'{described_error(error)} Its first argument is the optimizer.'
             ) from error
-        if isinstance(scheduler, sys.modules['torch'].optim.lr_scheduler.MultiStepLR) and any(
-            isinstance(milestone, str) for milestone in scheduler.milestones
-        ):  # PyTorch would never reach them
-            raise DataError(
-                f'Expected numbers of rounds as the milestones of `MultiStepLR`, found '
-                f'{[*scheduler.milestones]}. For steps or epochs, use the `milestones` of `step`.'
-            )
         own = {'scheduler': scheduler, 'interval': 'round'}
         return {'optimizer': optimizer, 'lr_scheduler': [*others, own]}
 
@@ -226,6 +245,28 @@ def _read_scheduler(item: Any) -> Scheduled:
             f"Expected the scheduler's `frequency` to be a positive integer, found {frequency!r}."
         )
     return Scheduled(scheduler, interval, frequency)
+
+
+def _warn_of_string_milestones(item: Scheduled) -> None:
+    if type(item.scheduler) is not sys.modules['torch'].optim.lr_scheduler.MultiStepLR:
+        return
+    if ignored := [length for length in item.scheduler.milestones if isinstance(length, str)]:
+        message = (
+            f'`MultiStepLR` ignores the milestones {ignored}, because it expects numbers of '
+            f'{item.interval}s. For lengths with a unit, use the `milestones` of `step`.'
+        )
+        warn(no_effect(message, USER_CODE))
+
+
+def _warn_of_repeated_cosine(scheduler: Any, interval: str) -> None:
+    is_cosine = type(scheduler) is sys.modules['torch'].optim.lr_scheduler.CosineAnnealingLR
+    if is_cosine and scheduler.last_epoch > MAX_COSINE_LENGTHS * scheduler.T_max:
+        warn(
+            f'`CosineAnnealingLR` advances per {interval} and ran far past `T_max='
+            f'{scheduler.T_max}`, so the learning rate rose again. Size `T_max` for the whole run, '
+            'or use `CosineAnnealingWarmRestarts` for cycles.',
+            kind='assumption_violated',
+        )
 
 
 def _check_keys(settings: Mapping[Any, Any], valid: Sequence[str], where: str) -> None:

@@ -20,7 +20,10 @@ from simulator.learning.optimizers.optimizer import NEXT_STEP, Position
 from simulator.learning.torch_backend.device import Device, Tensor
 from simulator.learning.torch_backend.modules.lightning.trainer import trainer_of
 from simulator.learning.torch_backend.modules.optimizers.missing_gradients import OptionalGradients
-from simulator.learning.torch_backend.modules.optimizers.schedulers import Configuration
+from simulator.learning.torch_backend.modules.optimizers.schedulers import (
+    AppliedFactors,
+    Configuration,
+)
 from simulator.learning.torch_backend.modules.placement import computing_on
 from simulator.learning.torch_backend.modules.rounds import IN_OPTIMIZER, in_round
 from simulator.learning.torch_backend.modules.state.object_state import ObjectState, Saved
@@ -86,6 +89,8 @@ class Traits(NamedTuple):
         Whether it comes with schedulers, and whether it has `train` and `eval` methods.
     unsaved : str
         Describes state that cannot be saved, if there is any.
+    factors : AppliedFactors, optional
+        The record that all sessions add their steps to, if it has schedulers.
     """
 
     moments: int = 2
@@ -97,6 +102,7 @@ class Traits(NamedTuple):
     is_scheduled: bool = False
     has_eval: bool = False
     unsaved: str = ''
+    factors: AppliedFactors | None = None
 
 
 @in_round(IN_OPTIMIZER)
@@ -229,6 +235,8 @@ class Session:
             self._step_with_scaled_lr(factor)
         groups = self.configuration.optimizer.param_groups
         self._is_rate_zero[all(group.get('lr') == 0 for group in groups)] += 1
+        if self._traits.factors and self.configuration.schedulers:
+            self._traits.factors.record(self.configuration, self._position.rounds)
         replica.clear_gradients()
         parameters.copy_(replica.vector)
 

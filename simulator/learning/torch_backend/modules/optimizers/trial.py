@@ -14,6 +14,7 @@ from simulator.host.torch_internals import has_scheduler
 from simulator.identity.reach import hash_objects
 from simulator.learning.optimizers.optimizer import Position
 from simulator.learning.torch_backend.modules.optimizers.schedulers import (
+    AppliedFactors,
     is_optimizer,
     is_scheduler,
 )
@@ -100,6 +101,7 @@ def try_optimizer(make: Make, target: Target) -> Traits:
         is_scheduled=bool(configuration.schedulers),
         has_eval=has_eval(optimizer),
         unsaved=unsaved,
+        factors=AppliedFactors() if configuration.schedulers else None,
     )
 
 
