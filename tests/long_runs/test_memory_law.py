@@ -61,7 +61,7 @@ def assert_flat(subject, condition):
 
 
 def queues_messages(subject, condition):
-    """Return whether the messages of a slow peer pile up. The last tests bound them."""
+    """Return whether the messages of a slow peer pile up. Tests below bound them."""
     return subject in ('gauntlet', 'push_sum') and outruns_a_peer(condition)
 
 
@@ -132,3 +132,11 @@ def test_a_slow_link_holds_only_the_models_in_transit():
     slow_link = {'cluster.overrides': {'links': {'1-*': {'bandwidth': '100 b/s'}}}}
     growth = growth_per_round('dpsgd', slow_link | {'timeout': TIMEOUT}, 2 * SHORT)
     assert growth.models == pytest.approx(3, abs=MAX_GROWTH.models)
+
+
+def test_memory_is_flat_with_the_personal_model_of_a_rushing_attacker():
+    assert_flat('ditto', {'adversary.workers': {'nodes': [4], 'attack': 'rush'}})
+
+
+def test_memory_is_flat_with_the_momentum_of_peers_that_are_ahead():
+    assert_flat('dpsgd', CONDITIONS['slow_node'] | {'options.worker_momentum': 0.9})

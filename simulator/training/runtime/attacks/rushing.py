@@ -8,7 +8,7 @@ from math import isclose
 from simulator.training.runtime.attacks.observed import Key, Observed, Slot
 from simulator.training.runtime.attacks.references import SHARE_TOLERANCE
 from simulator.training.runtime.execution.state import NodeState
-from simulator.training.runtime.lazy.vectors import Vector, mean
+from simulator.training.runtime.lazy.vectors import UNBOUND, Vector, mean
 
 
 class StandIns:
@@ -26,6 +26,9 @@ class StandIns:
 
         *part_of_round* is the fraction of the round's local steps that the computation covers.
         """
+        is_unread = model is node.personal_model and model.level == UNBOUND
+        if is_unread and method == 'train' and part_of_round == 1:
+            return model  # or Ditto's personal models would form a chain of placeholders
         round_ = node.round
         sees_all = node.byzantine is not None and node.byzantine.knowledge == 'all'
         if sees_all and part_of_round < 1 and not node.counts_rounds:

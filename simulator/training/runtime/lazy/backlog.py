@@ -33,6 +33,14 @@ def settle_after_round(vector: Vector) -> Vector:
     return vector
 
 
+def is_ahead(node: NodeState, board: Scoreboard) -> bool:
+    """Return whether a peer is far ahead of the scored round.
+
+    Its work is evaluated when its round is scored, and takes less memory until then.
+    """
+    return node.round > board.rounds + MIN_PERIOD and not board.cluster.is_asynchronous
+
+
 def _needs_training(vector: Vector) -> bool:
     unvisited = [vector]
     seen = {vector}
@@ -89,14 +97,9 @@ class Backlog(Monitor):
         self._collect_dropped_training()
 
     def _active_nodes(self) -> Iterator[NodeState]:
-        """Yield the nodes that have advanced, except peers that are ahead of the scored round.
-
-        Their work is evaluated when its round is scored, and takes less memory until then.
-        """
+        """Yield the nodes that have advanced, except those that are ahead."""
         for node in self._roster.nodes.values():
-            is_ahead = node.round > self._board.rounds + MIN_PERIOD
-            is_ahead &= not self._board.cluster.is_asynchronous
-            if node.round != self._swept_in.get(node, 1) and not is_ahead:
+            if node.round != self._swept_in.get(node, 1) and not is_ahead(node, self._board):
                 self._swept_in[node] = node.round
                 yield node
 
