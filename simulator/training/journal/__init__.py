@@ -8,6 +8,7 @@ New code keeps runs resumable as follows:
   that value to `Graph.check_arguments`.
 - Add each side effect of a marked function to the mark's `effects`, or keep it in a `State` that
   the mark lists. Built-in rules and attacks must satisfy `no_hidden_state`.
+- Effects are stored forever. An array whose size depends on the model must be a `Byproduct`.
 - A metric that reads a model gets it from `Evaluations.scored_models`, and is computed inside
   `Scoreboard.observe`. Otherwise each model is stored.
 - Code that reads `stop` during a run calls `Scoreboard.on_stop` before it changes anything.

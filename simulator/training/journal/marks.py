@@ -14,6 +14,7 @@ from typing import Any, Self, TypeAlias, TypeVar
 import numpy as np
 
 from simulator.signatures import Choice
+from simulator.training.journal.byproducts import Byproduct
 from simulator.training.journal.state import State
 
 Function = TypeVar('Function', bound=Callable[..., Any])
@@ -63,6 +64,13 @@ class Skippable:
 
     def generators(self, rows: Rows) -> Sequence[np.random.Generator]:
         """Return the random generators that the function may draw from."""
+        return ()
+
+    def byproducts(self, rows: Rows) -> Sequence[Byproduct]:
+        """Return the byproducts that the call will replace, or afterwards those that it has left.
+
+        `restore` must leave the same ones, with the result `SKIPPED`.
+        """
         return ()
 
     def effects(self, rows: Rows) -> Any:

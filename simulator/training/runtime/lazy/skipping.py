@@ -41,7 +41,9 @@ def _take_step(
 ) -> None:
     """Compute and record a skippable call, or skip it."""
     states = mark.states()
-    before = [state.saved for state in states if state.saved]  # kept alive like the operands
+    # These are kept alive like the operands.
+    before: list[Tracked] = [state.saved for state in states if state.saved]
+    before += mark.byproducts(rows)
     if journal.is_replaying and not journal.must_recompute:
         _skip(journal, vectors, mark, rows)
         for state in states:
@@ -58,14 +60,21 @@ def _take_step(
         _compute_with_effects(journal, vectors, compute, mark, rows)
     for vector in vectors:
         journal.values.track(vector)
+    _track_byproducts(journal, mark, rows)
     after = [state.end_call(journal, mark.user_code) for state in states]
     if mark.user_code and journal.has_user_code:
         inputs: list[Tracked] = [*_tracked(rows), *before]
-        operands = {operand.serial: operand.result for operand in inputs}
+        operands = {item.serial: item.result for item in inputs if item.serial != UNTRACKED}
         results = [_without_dictionaries(vector.result) for vector in vectors]
         journal.witness(mark.user_code, results + after, operands)
     else:
         journal.advance()
+
+
+def _track_byproducts(journal: Journal, mark: Skippable, rows: Rows) -> None:
+    for byproduct in mark.byproducts(rows):
+        if byproduct.serial == UNTRACKED:
+            byproduct.track(journal)
 
 
 def _tracked(rows: Rows) -> Iterator[Vector]:
@@ -141,6 +150,7 @@ def _skip(journal: Journal, vectors: Sequence[Vector], mark: Skippable, rows: Ro
     if diagnostics is not None:
         journal.diagnostics.repeat(diagnostics)
     mark.restore(rows, effects)
+    _track_byproducts(journal, mark, rows)
 
 
 def _without_dictionaries(result: Any) -> Any:

@@ -13,7 +13,9 @@ from simulator.learning import GradientPool, freeze_array
 from simulator.learning.arrays import Floats
 from simulator.learning.optimizers.optimizer import rule_of
 from simulator.learning.requests import GRADIENT, RequestKind, decay_statistics
+from simulator.training.journal.byproducts import Byproduct
 from simulator.training.journal.marks import Rows, Skippable, pure
+from simulator.training.journal.values import SKIPPED
 from simulator.training.runtime.lazy.batches import Batched
 from simulator.training.runtime.lazy.optimizers import Stepped, has_state
 from simulator.training.runtime.lazy.vectors import (
@@ -46,21 +48,31 @@ class Training(Batched, Skippable):
         is_stateful = has_state(self.kind.optimizer)
         for contribution, result in zip(contributions, results, strict=True):
             value, loss, state, statistics, remains = result
-            self._complete(contribution, loss, (statistics, remains) if statistics.size else None)
+            self._complete(contribution, loss)
+            if statistics.size:
+                running = decay_statistics(self._running(contribution.worker), remains) + statistics
+                self._keep_statistics(contribution, (statistics, remains), running)
             yield Stepped(value, state) if is_stateful else value
 
+    def byproducts(self, rows: Rows) -> list[Byproduct]:
+        """Return the batch statistics of the requests, and their workers' running statistics."""
+        if not (running := self.pool.held_statistics):
+            return []
+        held = [item for row in rows for item in (row[-1].measured, running.get(row[-1].worker))]
+        return [item for item in held if isinstance(item, Byproduct)]
+
     def effects(self, rows: Rows) -> Any:
-        """Return the loss and the batch statistics of each request."""
-        return [row[-1].loss for row in rows], [row[-1].measured for row in rows]
+        """Return the loss of each request, and whether it has batch statistics."""
+        return [row[-1].loss for row in rows], [row[-1].measured is not None for row in rows]
 
     def restore(self, rows: Rows, effects: Any) -> None:
-        """Complete skipped requests with their recorded losses and batch statistics."""
-        for row, loss, measured in zip(rows, *effects, strict=True):
-            self._complete(row[-1], loss, measured)
+        """Complete skipped requests with their recorded losses."""
+        for row, loss, has_statistics in zip(rows, *effects, strict=True):
+            self._complete(row[-1], loss)
+            if has_statistics:
+                self._keep_statistics(row[-1], SKIPPED, SKIPPED)
 
-    def _complete(
-        self, contribution: Contribution, loss: float, measured: tuple[Floats, float] | None
-    ) -> None:
+    def _complete(self, contribution: Contribution, loss: float) -> None:
         """Store the loss and release the inputs, because the contribution outlives its batch."""
         contribution.parameters = EMPTY
         contribution.state = ()
@@ -69,9 +81,16 @@ class Training(Batched, Skippable):
         contribution.function = None
         contribution.loss = loss
         contribution.computed = None
-        if measured is not None:
-            contribution.measured = measured
-            self.pool.take_in(contribution.worker, *measured)
+
+    def _keep_statistics(self, contribution: Contribution, measured: Any, running: Any) -> None:
+        contribution.measured = Byproduct(measured)
+        self.pool.held_statistics[contribution.worker] = Byproduct(running)
+
+    def _running(self, worker: int) -> Floats:
+        """Return a worker's running statistics, without storing them for a replay."""
+        held = self.pool.held_statistics.get(worker)
+        running: Floats = held.load() if isinstance(held, Byproduct) else self.pool.running(worker)
+        return running
 
     def start(self, vectors: Sequence[Vector]) -> None:
         """Begin to compute *vectors* in other threads, if that is faster. The next call ends it."""
@@ -91,7 +110,7 @@ class Training(Batched, Skippable):
                 contribution.function = contribution.function._replace(arrays=operands.pop())
             if pool.reads_statistics:
                 carried = operands.pop()
-                own = pool.running(contribution.worker)
+                own = self._running(contribution.worker)
                 contribution.statistics = own if carried is None else carried
             if operands:
                 contribution.state = self._state(start, *operands)
@@ -162,7 +181,8 @@ def statistics_after_training(before: Floats, contribution: Contribution, *_: An
     statistics of its batch.
     """
     assert contribution.measured is not None  # noqa: S101 - the training is evaluated first
-    added, remains = contribution.measured
+    measured: tuple[Floats, float] = contribution.measured.load()
+    added, remains = measured
     if contribution.optimizer is GRADIENT:
         return added / (1 - remains)
     return decay_statistics(before, remains) + added

@@ -95,11 +95,12 @@ class AssignedModels:
         learning = self._experiment.learning
         inputs, targets = learning.data.train
         stack = np.stack([candidate.value for candidate in candidates])
+        running = statistics.value if statistics else None
         rows = []
         for worker in workers:
             shard = learning.shards[worker.number]
             losses = learning.evaluate_on(
-                Samples(inputs[shard], targets[shard]), stack, statistics
+                Samples(inputs[shard], targets[shard]), stack, running
             ).loss
             rows.append(int(np.argmin(np.where(np.isnan(losses), np.inf, losses))))
         return rows
