@@ -116,7 +116,9 @@ def test_outlying_statistics_of_a_selected_sender_warn(tmp_path, value, warns):
     plain = scenario({'parameter_server': {'aggregation': 'fltrust'}}, servers=1)
     plain['learning'] |= {'server_samples': 100, 'partition': {'dirichlet': {'alpha': 0.3}}}
     plain['adversary'] = {'workers': {'count': 1, 'attack': {'backdoor': {'value': value}}}}
-    assert ('without clipping or trimming' in warnings_of(plain, tmp_path)) == warns
+    assert ('with their median' in warnings_of(plain, tmp_path)) == warns
+    [run] = bosphorus.load(tmp_path).runs
+    assert run.summary['test_accuracy'] > 0.5  # the mean of these variances gives about 0.2
 
 
 def test_edge_servers_and_the_cloud_pass_on_one_clients_statistics(tmp_path):

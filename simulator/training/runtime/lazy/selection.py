@@ -102,25 +102,27 @@ def _average_selected(
     if not is_used.any():
         return finite_median(rows)
     mean = np.asarray(np.average(rows[is_used], axis=0, weights=factors[is_used]), rows.dtype)
-    _warn_if_outlying(mean, rows)
-    return mean
+    if not _is_outlying(mean, rows):
+        return mean
+    # Rules such as FLTrust accept an outlier because they clip it, which the mean would undo.
+    warn(
+        'aggregation: The rule selected a sender whose batch-norm statistics are far from the '
+        "others', so the selected statistics were aggregated with their median in such rounds. To "
+        'evaluate the rule alone, use a model without batch normalization.',
+        kind='rule_bypassed',
+    )
+    return finite_median(rows[is_used])
 
 
-def _warn_if_outlying(mean: Floats, rows: Floats) -> None:
-    """Warn if selected outliers dominate the *mean*, which a rule such as FLTrust cannot see."""
+def _is_outlying(mean: Floats, rows: Floats) -> bool:
+    """Return whether outliers among the *rows* dominate the *mean*."""
     center = finite_median(rows).astype(float)
     if not np.isfinite(center).all():
-        return
+        return False
     shift = np.linalg.norm(mean - center)
     spread = finite_median(np.linalg.norm(rows - center, axis=1))
     # Nearly equal rows have no spread, so the shift must also exceed the statistics themselves.
-    if shift > np.linalg.norm(center) and shift > MAX_SPREADS * spread:
-        warn(
-            'aggregation: The rule selected a sender whose batch-norm statistics are far from the '
-            "others'. They are averaged without clipping or trimming, which can lower the test "
-            'accuracy. To evaluate the rule alone, use a model without batch normalization.',
-            kind='rule_bypassed',
-        )
+    return bool(shift > np.linalg.norm(center) and shift > MAX_SPREADS * spread)
 
 
 def finite_median(rows: Floats) -> Floats:
