@@ -113,7 +113,7 @@ def test_a_gossip_plugin_warns_until_it_reports_its_selection(tmp_path, rule, wa
 @pytest.mark.parametrize(('value', 'warns'), [(1, False), (100, True)])
 def test_outlying_statistics_of_a_selected_sender_warn(tmp_path, value, warns):
     """FLTrust normalizes the attacker's gradient, but not the variances of its bright images."""
-    plain = scenario({'parameter_server': {'aggregation': 'fltrust'}}, servers=1)
+    plain = scenario({'parameter_server': {'aggregation': 'fltrust'}}, servers=1, rounds=60)
     plain['learning'] |= {'server_samples': 100, 'partition': {'dirichlet': {'alpha': 0.3}}}
     plain['adversary'] = {'workers': {'count': 1, 'attack': {'backdoor': {'value': value}}}}
     assert ('with their median' in warnings_of(plain, tmp_path)) == warns
