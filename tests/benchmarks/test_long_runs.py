@@ -20,7 +20,7 @@ MEMORY_NOISE = 10  # MB that the short run can take from what the first one has 
 
 LARGE_MODEL = {'mlp': {'hidden': [470, 470], 'batch_norm': True}}  # 258,510 parameters
 LARGE_MODEL_MB = 1.03
-LARGE_ROUNDS = 100, 1_000
+LARGE_ROUNDS = 10, 100, 1_000  # the first run only loads the code
 MAX_MODELS_PER_ROUND = 0.1
 LARGE_CASES = {
     'ddp': 'ddp',
@@ -71,11 +71,11 @@ def large_scenario(case, rounds):
 @pytest.mark.parametrize('case', LARGE_CASES)
 def test_memory_is_flat_with_a_large_model(case, tmp_path):
     with ProcessPoolExecutor(1, get_context('spawn')) as process:
-        (*_, short_peak), (seconds, _, long_peak) = (
+        _, (*_, short_peak), (seconds, _, long_peak) = (
             process.submit(measure, large_scenario(case, n), tmp_path / str(n)).result()
             for n in LARGE_ROUNDS
         )
-    growth = (long_peak - short_peak) / LARGE_MODEL_MB / (LARGE_ROUNDS[1] - LARGE_ROUNDS[0])
+    growth = (long_peak - short_peak) / LARGE_MODEL_MB / (LARGE_ROUNDS[2] - LARGE_ROUNDS[1])
     print(
         f'\n{case}, 100 and 1,000 rounds: peak {short_peak:.0f} and {long_peak:.0f} MB, '
         f'{growth:.2f} models per round (at most {MAX_MODELS_PER_ROUND}); long run {seconds:.0f} s'
