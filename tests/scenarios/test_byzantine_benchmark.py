@@ -149,7 +149,7 @@ def test_rules_are_compared_by_the_success_of_a_backdoor(report_of):
     assert success[0] == pytest.approx(0.84, abs=0.05)
     assert success[1:] == pytest.approx([0.009, 0.001], abs=0.01)
     assert f'{success[2]:.3f}, versus {success[1]:.3f}' in report.headline[0]
-    assert 'clean accuracy was' in report.headline[0]
+    assert 'Clean accuracy was' in report.headline[0]
     tables = {table.title: table for section in report.sections for table in section.tables}
     [krum] = tables['Detection'].rows
     precision, recall = (cell.value.mean for cell in krum.cells)

@@ -69,7 +69,10 @@ class Failures:
         elif others or not any(map(study.criterion.arrived, study.groups)):
             rest = self._rank(study.compared or others)
         else:  # no failure wins against another
-            rest = Answer(EMPTY)
+            metric = study.sentence_criterion
+            scored = [g for g in study.compared or study.groups if not has_no_mean(metric, g)]
+            values = scored and _format_range(metric, scored)
+            rest = Answer(compose('{} was {}', metric.subject, values) if scored else EMPTY)
         return rest._replace(failure=self._describe(), failed=[*rest.failed, *failed])
 
     def _is_accuracy_uninformative(self) -> bool:
@@ -194,13 +197,17 @@ def _format_results(metric: Criterion, names: Mapping[Group, Phrase]) -> Phrase:
         results = [compose('{} for {}', values[group], name) for group, name in names.items()]
         return compose('{} was {}', metric.subject, join_list(results))
     if others:
-        ordered = sorted(names, key=lambda group: mean_of(metric.completed(group)))
-        value = format_range(*map(metric.format_completed, (ordered[0], ordered[-1])))
+        value = _format_range(metric, names)
     listed = join_few([*names.values()], 2)
     if metric.by == 'final_accuracy' and metric.curve == 'test_accuracy':
         return disambiguate(compose('{} reached an accuracy of {}', listed, value))
     result = compose('{} was {}', metric.subject, value)
     return compose('{} for {}', result, listed) if listed.starts_with_name else result
+
+
+def _format_range(metric: Criterion, groups: Iterable[Group]) -> str:
+    ordered = sorted(groups, key=lambda group: mean_of(metric.completed(group)))
+    return format_range(*map(metric.format_completed, (ordered[0], ordered[-1])))
 
 
 def _verb(failures: Iterable[Failure]) -> str:

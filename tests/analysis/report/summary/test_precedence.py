@@ -166,6 +166,7 @@ def test_failures_come_first_and_nothing_wins_if_all_fail(write, krum, mean, ope
     [answer] = headline(write(means))
     assert re.match(opening, answer.striptags())
     assert not re.search(' led |highest', answer)
+    assert answer.endswith('Final accuracy was 0.110.') == (mean == 'chance')
 
 
 def test_a_survivor_does_not_win_by_luck(make_study):
