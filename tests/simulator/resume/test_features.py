@@ -191,6 +191,16 @@ def test_a_schedule_in_epochs_resumes_with_attackers_and_stragglers(tmp_path, mo
     assert_resumes(scenario, tmp_path)
 
 
+@slow
+def test_a_schedule_resumes_without_the_attackers_extra_epochs(tmp_path):
+    scenario = digits(
+        {'fedavg': {'clients_per_round': 3, 'local_epochs': 0.2}},
+        learning={'lr_schedule': {'cosine': {'warmup': '2 steps', 'rounds': '2 epochs'}}},
+        adversary={'workers': {'count': 1, 'attack': 'label_flip', 'local_epochs': 2}},
+    )
+    assert_resumes(scenario, tmp_path)
+
+
 def test_a_run_warns_if_it_outlasts_its_schedule(tmp_path):
     def warnings(rounds):
         scenario = digits(rounds=rounds, learning={'lr_schedule': {'cosine': {'rounds': 2}}})
