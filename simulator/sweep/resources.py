@@ -15,16 +15,21 @@ import numpy as np
 from simulator.host.threads import available_cores
 from simulator.learning.profiles.profile import profile_of
 from simulator.recording.store import LARGE_BYTES
+from simulator.registry import RULES
 from simulator.resume.limit import DEFAULT_GROWTH
 from simulator.resume.snapshots import KEPT_FRACTION, MIN_CPU_SECONDS
+from simulator.robust.aggregation.application import inputs_of, is_mean
 from simulator.scenario.build.predictions import predict_metrics
 from simulator.scenario.build.setup import LearningSetup, RunSetup
 from simulator.scenario.checks.errors.lower_bounds import message_memory
 from simulator.scenario.schema import Scenario
 from simulator.scenario.sections.resume import Resume
+from simulator.signatures import Choice
 from simulator.sweep.estimate import Estimate
 from simulator.sweep.workload import Workload, workload_of
 from simulator.training.run_info import ELEMENT, RunInfo
+from simulator.training.runtime.attacks.observed import REMEMBERED_ROUNDS
+from simulator.training.runtime.attacks.values import watches_honest
 from simulator.training.runtime.lazy.offload import MEMORY_BUDGET
 
 LIBRARY_BYTES = 300e6
@@ -35,6 +40,7 @@ SHARED_IN_SNAPSHOT = 5
 PER_CLIENT = 2.0  # of a federated round, without the optimizer's state
 PER_GRADIENT = 1.5
 PER_OWN_MODEL = 2.5  # in addition to the gradient
+PER_ATTACKER = 2.0  # its last vector before and after the attack
 # A large store receives the next snapshot before it drops the last one, so it holds one or two.
 SNAPSHOTS_PER_LARGE_STORE = 1.5
 
@@ -108,7 +114,12 @@ def run_resources(setup: RunSetup, predictions: Mapping[str, float] | None = Non
     if scenario.timing_only or (learning := setup.learning) is None:
         return Resources(messages)
     workload = workload_of(setup)
-    vectors = _count_vectors(scenario, info, workload)
+    parts = (
+        _algorithm_vectors(scenario, info, workload),
+        _rule_vectors(scenario, workload),
+        _adversary_vectors(setup, workload),
+    )
+    vectors = _Vectors(*map(sum, zip(*parts, strict=True)))
     size = ELEMENT * learning.model.dimension
     profile = profile_of(learning.model, info.inputs)
     resume = scenario.resume if isinstance(scenario.resume, Resume) else Resume()
@@ -128,7 +139,7 @@ def run_resources(setup: RunSetup, predictions: Mapping[str, float] | None = Non
     )
 
 
-def _count_vectors(scenario: Scenario, info: RunInfo, workload: Workload) -> _Vectors:
+def _algorithm_vectors(scenario: Scenario, info: RunInfo, workload: Workload) -> _Vectors:
     properties, options = scenario.training.properties, scenario.training.options
     active = workload.active_workers
     shared = SHARED_IN_MEMORY + info.moments
@@ -137,24 +148,48 @@ def _count_vectors(scenario: Scenario, info: RunInfo, workload: Workload) -> _Ve
     holdings = {holding.who: holding.bytes for holding in properties.memory(info, **options)}
     worker = holdings.get('each worker', {})
     state = _declared_state(worker, info, is_compressed=bool(options.get('compression')))
-    if properties.federated:
+    if properties.federated and 'each server' in holdings:  # `local` has no server
         saved = state * workload.sampled_workers
-        in_memory = shared + (PER_CLIENT + info.moments + state) * active + saved
-        return _Vectors(in_memory, SHARED_IN_SNAPSHOT + saved, saved - state * active)
+        stale = workload.concurrent_workers / active - 1  # global models that are still in use
+        in_memory = shared + (PER_CLIENT + info.moments + 2 * state) * active + saved + stale
+        return _Vectors(in_memory, SHARED_IN_SNAPSHOT + saved + stale, saved - state * active)
     has_one_model = 'each server' in holdings or properties.model_copies == 'same'
-    if not has_one_model:
+    if not (has_one_model or properties.federated):
         has_one_model = not worker.get('received vectors')  # as with a plug-in's all-reduce
     in_memory = PER_GRADIENT + state
-    saved = 1 + state  # its gradient or model
+    saved = state
+    has_synchronous_server = 'each server' in holdings and properties.waits_for_all(info, **options)
+    if scenario.training.is_custom or not has_synchronous_server:
+        saved += 1  # its gradient or model
     if not (has_one_model and properties.sends_gradients(**options)):
         in_memory += PER_OWN_MODEL + 2 * info.moments  # the state before and after a step
         if info.moments:
             saved += 1 + info.moments  # the optimizer's state is stored with the step's result
         if has_one_model:
-            saved += 2  # the result of the local steps, and its difference from the shared model
+            saved += 1  # the result of the local steps
         elif _has_user_code(scenario):
             saved *= 2  # the last inputs are kept, to check that the code repeats its results
     return _Vectors(shared + in_memory * active, SHARED_IN_SNAPSHOT + saved * active)
+
+
+def _rule_vectors(scenario: Scenario, workload: Workload) -> _Vectors:
+    """Count the stack of a rule's inputs, and one vector per sender if it keeps their histories."""
+    rule = scenario.training.options.get('aggregation')
+    if not isinstance(rule, Choice) or rule.catalogue is not RULES or is_mean(rule):
+        return _Vectors(0, 0)
+    histories = workload.sampled_workers if {'senders', 'state'} <= inputs_of(rule) else 0
+    return _Vectors(workload.active_workers + histories, histories)
+
+
+def _adversary_vectors(setup: RunSetup, workload: Workload) -> _Vectors:
+    """Count the attackers' last vectors, and the honest ones that `Observed` remembers."""
+    count = PER_ATTACKER * setup.info.byzantine * workload.sampled_workers / workload.workers
+    if any(map(watches_honest, setup.adversary.by_role.values())):
+        has_one_receiver = setup.scenario.training.properties.model_copies == 'one'
+        is_complete = has_one_receiver and workload.active_workers == workload.workers
+        remembered = workload.workers * (1 if is_complete else REMEMBERED_ROUNDS)
+        count += min(remembered, workload.rounds * workload.active_workers)
+    return _Vectors(count, count)
 
 
 def _has_user_code(scenario: Scenario) -> bool:

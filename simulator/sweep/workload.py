@@ -14,6 +14,7 @@ from simulator.scenario.checks.errors.lower_bounds import GRADIENT_COST
 from simulator.scenario.sections.batches import batch_sizes
 from simulator.sweep.estimate import Estimate
 from simulator.sweep.single_job import one_thread
+from simulator.training.federated.options import client_count
 
 LONG_ROUND_FLOPS = 3e11  # about ten seconds on one core, and a trial needs two rounds
 TIMED_SECONDS = 1.5
@@ -33,6 +34,8 @@ class Workload(NamedTuple):
     rounds : float
         Infinite if only a time or a target ends the run.
     evaluations : float
+    concurrent_workers : int
+        The workers that train at once, which in an asynchronous run span several rounds.
     """
 
     workers: int
@@ -41,6 +44,7 @@ class Workload(NamedTuple):
     round_samples: float
     rounds: float
     evaluations: float
+    concurrent_workers: int
 
     @property
     def sampled_workers(self) -> float:
@@ -75,7 +79,10 @@ def workload_of(setup: RunSetup) -> Workload:
     rounds = min((ceil(limit / per_round[unit]) for unit, limit in limits.items()), default=inf)
     every = scenario.evaluate.every
     evaluations = 1 + rounds * min(1, per_round.get(every.unit, inf) / every.count)
-    return Workload(workers, active, batch_size, samples, rounds, evaluations)
+    concurrent = active
+    if isinstance(concurrency := options.get('concurrency'), int | float) and concurrency < inf:
+        concurrent = max(active, min(workers, client_count(concurrency, workers)))
+    return Workload(workers, active, batch_size, samples, rounds, evaluations, concurrent)
 
 
 def has_long_rounds(setup: RunSetup) -> bool:

@@ -57,10 +57,18 @@ def limit_memory(monkeypatch, size):
         *('fedavg', '{fedavg: {clients_per_round: 6}}'),
         *('scaffold', '{scaffold: {clients_per_round: 6}}'),
         *('gossip', 'ddp', '{all_reduce: {local_steps: 2}}'),
+        *('parameter_server', 'local', '{fedavg: {aggregation: foolsgold}}'),
+        '{fedbuff: {buffer_size: 3}}; stop.rounds=15',
+        'fedasync; stop.rounds=35',
+        (
+            '{fedavg: {aggregation: median, clients_per_round: 10}}; stop.rounds=8; '
+            'adversary.workers={count: 3, attack: alie}'
+        ),
     ],
 )
+@pytest.mark.filterwarnings('ignore::bosphorus.BosphorusWarning')  # of so short a training
 def test_the_estimates_are_within_a_factor_of_two_of_a_run(training):
-    sets = [f'training={training}']
+    sets = f'training={training}'.split('; ')
     peaks, sizes = [], []
     round_done = Scoreboard.round_done
 
