@@ -3,6 +3,9 @@
 from __future__ import annotations
 
 from collections import defaultdict
+from collections.abc import Iterator
+from contextlib import contextmanager
+from contextvars import ContextVar
 from typing import NamedTuple
 
 from simulator.resume.limit import SizeLimit
@@ -11,6 +14,8 @@ from simulator.training.journal.journal import Journal
 MIN_STATE_ROUNDS = 8
 MIN_STATE_FRACTION = 0.1  # of the limit: a smaller state may be a window that is still filling
 STEADY = 0.9  # the ratio from which two rates or sizes count as equal
+
+_COLLECTED: ContextVar[list[Growth] | None] = ContextVar('growths', default=None)
 
 
 class Growth:
@@ -26,6 +31,8 @@ class Growth:
         self.final_bytes = 0.0
         self._bytes = 0
         self._first: tuple[int, float] | None = None
+        if (growths := _COLLECTED.get()) is not None:
+            growths.append(self)
 
     def record(self, stored_bytes: int, fraction: float | None) -> None:
         """Record the size after a *fraction* of the run, which is None if its end is unknown."""
@@ -37,6 +44,17 @@ class Growth:
         if fraction > first_fraction:
             rate = (stored_bytes - first_bytes) / (fraction - first_fraction)
             self.final_bytes = stored_bytes + rate * (1 - fraction)
+
+
+@contextmanager
+def collect_growth() -> Iterator[list[Growth]]:
+    """Yield a list that receives the `Growth` of each attempt at a run in a `with` block."""
+    growths: list[Growth] = []
+    token = _COLLECTED.set(growths)
+    try:
+        yield growths
+    finally:
+        _COLLECTED.reset(token)
 
 
 class _Sample(NamedTuple):

@@ -16,6 +16,7 @@ from simulator.host.memory import peak_memory
 from simulator.recording import Progress, RunFolder
 from simulator.recording.folder import reason
 from simulator.recording.store import STORE
+from simulator.resume.growth import collect_growth
 from simulator.sweep.job import Execute, Job
 from simulator.sweep.single_job import one_thread
 
@@ -36,11 +37,14 @@ class Estimate(NamedTuple):
         Disk space without the model and the snapshots.
     memory : float
         The peak memory of this process if the trial has raised it, and otherwise 0.
+    stored_inputs : float
+        The bytes of the vectors that `resume.db` would accumulate without a limit.
     """
 
     seconds: float | None
     bytes: float | None
     memory: float = 0.0
+    stored_inputs: float = 0.0
 
 
 class TrialTimeout(BaseException):
@@ -95,7 +99,7 @@ def trial(job: Job, execute: Execute, patience: float = 1.5) -> Estimate:
     """
     gauge = Gauge(patience)
     earlier_peak = peak_memory()
-    with tempfile.TemporaryDirectory() as place:
+    with tempfile.TemporaryDirectory() as place, collect_growth() as growths:
         folder = Path(place) / 'run'
         ended = False
         with suppress(TrialTimeout), one_thread(), RunFolder(folder).writing(job.identity) as run:
@@ -108,10 +112,13 @@ def trial(job: Job, execute: Execute, patience: float = 1.5) -> Estimate:
             ended = True
         fixed, growing = _written_bytes(folder)
     memory = peak if (peak := peak_memory()) > earlier_peak else 0.0
+    stored_inputs = growths[-1].final_bytes if growths else 0.0
     if ended:
-        return Estimate(monotonic() - gauge.started, fixed + growing, memory)
+        return Estimate(monotonic() - gauge.started, fixed + growing, memory, stored_inputs)
     share = gauge.last[1] if gauge.last else 0.0
-    return Estimate(gauge.whole(), fixed + growing / share if share else None, memory)
+    return Estimate(
+        gauge.whole(), fixed + growing / share if share else None, memory, stored_inputs
+    )
 
 
 def _written_bytes(folder: Path) -> tuple[int, int]:

@@ -14,7 +14,6 @@ import numpy as np
 
 from simulator.host.threads import available_cores
 from simulator.learning.profiles.profile import profile_of
-from simulator.recording.store import LARGE_BYTES
 from simulator.registry import RULES
 from simulator.resume.limit import DEFAULT_GROWTH
 from simulator.resume.snapshots import KEPT_FRACTION, MIN_CPU_SECONDS
@@ -26,6 +25,7 @@ from simulator.scenario.schema import Scenario
 from simulator.scenario.sections.resume import Resume
 from simulator.signatures import Choice
 from simulator.sweep.estimate import Estimate
+from simulator.sweep.store_size import StoreSize, predict_store
 from simulator.sweep.workload import Workload, workload_of
 from simulator.training.run_info import ELEMENT, RunInfo
 from simulator.training.runtime.attacks.observed import REMEMBERED_ROUNDS
@@ -41,8 +41,6 @@ PER_CLIENT = 2.0  # of a federated round, without the optimizer's state
 PER_GRADIENT = 1.5
 PER_OWN_MODEL = 2.5  # in addition to the gradient
 PER_ATTACKER = 2.0  # its last vector before and after the attack
-# A large store receives the next snapshot before it drops the last one, so it holds one or two.
-SNAPSHOTS_PER_LARGE_STORE = 1.5
 
 
 class Resources(NamedTuple):
@@ -54,8 +52,9 @@ class Resources(NamedTuple):
         The parts of its memory. *vectors* is everything that grows with the model's size.
     results : float
         The model and the traces, as far as they are known.
-    snapshot, max_kept : float
-        The size of `resume.db`, and the size up to which a finished run keeps that file.
+    store : StoreSize
+    max_kept : float
+        The size up to which a finished run keeps `resume.db`.
     offloaded : float
         The vectors of idle clients in the temporary folder.
     first_snapshot : float
@@ -67,7 +66,7 @@ class Resources(NamedTuple):
     data: float = 0.0
     activations: float = 0.0
     results: float = 0.0
-    snapshot: float = 0.0
+    store: StoreSize = StoreSize()
     max_kept: float = 0.0
     offloaded: float = 0.0
     first_snapshot: float = 0.0
@@ -83,17 +82,23 @@ class Resources(NamedTuple):
         return self.memory + LIBRARY_BYTES + TORCH_BYTES * bool(sys.modules.get('torch'))
 
     @property
+    def snapshot(self) -> float:
+        """The size of `resume.db` at the end of the run."""
+        return self.store.bytes
+
+    @property
     def disk(self) -> float:
         """The disk space while the run lasts."""
         return self.results + self.snapshot + self.offloaded
 
     def after_trial(self, trial: Estimate) -> Resources:
-        """Add the traces of a trial run, and memory that no component has declared."""
+        """Add the traces of a trial run, and the memory and stored inputs that nothing declares."""
         is_short = trial.seconds is not None and trial.seconds < self.first_snapshot
+        store = self.store._replace(inputs=max(self.store.inputs, trial.stored_inputs))
         return self._replace(
             vectors=self.vectors + max(0.0, trial.memory - self.process_memory),
             results=self.results + (trial.bytes or 0.0),
-            snapshot=0.0 if is_short else self.snapshot,
+            store=StoreSize() if is_short else store,
         )
 
 
@@ -130,9 +135,7 @@ def run_resources(setup: RunSetup, predictions: Mapping[str, float] | None = Non
         data=_data_bytes(learning),
         activations=ELEMENT * profile.kept * workload.batch_size * threads,
         results=size,
-        snapshot=0
-        if scenario.resume is False
-        else _store_bytes(vectors.in_snapshot * size, resume),
+        store=predict_store(scenario, workload, vectors.in_snapshot * size, size),
         max_kept=KEPT_FRACTION * (resume.limit or DEFAULT_GROWTH),
         offloaded=max(0.0, vectors.offloaded * size - MEMORY_BUDGET),
         first_snapshot=min(MIN_CPU_SECONDS, resume.every or MIN_CPU_SECONDS),
@@ -214,9 +217,3 @@ def _data_bytes(learning: LearningSetup) -> float:
     splits = [split for split in (data.train, data.validation, data.test) if split is not None]
     arrays = {id(array): array for split in splits for array in split}
     return sum(array.nbytes for array in arrays.values() if isinstance(array, np.ndarray))
-
-
-def _store_bytes(snapshot: float, resume: Resume) -> float:
-    if resume.limit is not None:
-        return min(snapshot, resume.limit)
-    return snapshot * SNAPSHOTS_PER_LARGE_STORE if snapshot > LARGE_BYTES else snapshot
