@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Sequence
+from typing import Any
 
 from simulator.training.runtime.execution.state import NodeState
 from simulator.training.runtime.lazy.vectors import DONE, Vector
@@ -17,10 +18,16 @@ class SearchCheck:
     is_bypassed : bool
         Whether the program has kept such a vector from the rule, or has read it and then changed or
         weighted it. Reading alone, as for a metric, does not count.
+    mixed : set of tuple
+        The message kind and name of each vector that a peer has passed to a robust gossip rule.
+    tried_without_mixing : set of tuple
+        Those of the vectors whose trials do not apply the gossip rule.
     """
 
     def __init__(self) -> None:
         self.is_bypassed = False
+        self.mixed: set[tuple[Any, ...]] = set()
+        self.tried_without_mixing: set[tuple[Any, ...]] = set()
         # The round and the vector, by sender, message kind and receiver. None is any receiver.
         self._pending: dict[tuple[int, str, int | None], tuple[int, Vector]] = {}
 

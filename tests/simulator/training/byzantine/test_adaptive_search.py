@@ -4,7 +4,7 @@ import numpy as np
 import pytest
 
 import bosphorus
-from bosphorus.plugin import AttackProperties, View
+from bosphorus.plugin import AttackProperties, View, algorithm
 from simulator.robust.attacks.adaptive_search import adaptive_search
 
 pytestmark = [pytest.mark.slow, pytest.mark.filterwarnings('ignore::bosphorus.BosphorusWarning')]
@@ -159,3 +159,33 @@ def test_a_trial_gives_a_plugin_its_inputs_in_the_real_order(algorithm):
     train({algorithm: {'aggregation': recording}}, trying, 2, applied_to='updates')
     assert (1, 4, 6) in positions['real']
     assert positions['trial'] == positions['real']
+
+
+@pytest.mark.parametrize(('algorithm', 'trusted'), [('parameter_server', 1), ('gossip', 2)])
+def test_the_search_breaks_monna_if_it_trusts_an_attacker(algorithm, trusted):
+    """In gossip, a peer's own model comes first, so most peers have attacker 1 at index 2."""
+    training = {algorithm: {'aggregation': {'monna': {'trusted': trusted}}}}
+    assert train(training, 'adaptive_search', 10)['test_accuracy'] < 0.3
+
+
+@algorithm
+def mix_gradients(node):
+    for _ in node.rounds():
+        gradient = yield node.gradient(node.model)
+        node.send(node.neighbors, gradient=gradient)
+        messages = yield node.collect('gradient', senders=node.in_neighbors)
+        node.model = node.model - 0.5 * (yield node.mix(messages, own=gradient))
+
+
+@pytest.mark.parametrize(
+    ('program', 'rule', 'attack', 'warns'),
+    [
+        (mix_gradients, 'multi_krum', 'adaptive_search', True),
+        (mix_gradients, 'multi_krum', 'alie', False),
+        (mix_gradients, 'weighted', 'adaptive_search', False),
+        ('gossip', 'multi_krum', 'adaptive_search', False),
+    ],
+)
+def test_a_search_warns_if_it_cannot_try_the_gossip_rule(program, rule, attack, warns):
+    messages = train({program: {'aggregation': rule}}, attack, 2).get('warnings', ())
+    assert any('searched against the mean' in message for message in messages) == warns
