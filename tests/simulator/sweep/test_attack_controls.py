@@ -219,3 +219,9 @@ def test_a_best_checkpoint_that_hides_harm_warns_on_the_first_screen(attack, rul
     assert CAVEAT not in screen(results)
     if key:
         assert f'{kept.manifest["last_scores"][key]:.3f}' == score(scenario(keep='last'), key)
+
+
+def test_the_cost_of_krum_does_not_pass_for_the_harm_of_an_attack(command):
+    scenario = study({'boost': {'factor': 1}}, ['krum'])
+    assert 'what the attack changed, run with --what-if' in command(scenario)
+    assert CAVEAT in command(scenario, '--what-if')

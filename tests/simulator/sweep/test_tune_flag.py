@@ -163,8 +163,9 @@ def test_a_control_has_the_tuned_rate_of_its_variant(run):
         'adversary': {'workers': {'attack': {'sign_flip': {'factor': 10}}}},
         'vary': {'adversary.workers.count': [0, 1]},
     }
-    assert '--what-if' not in text_of(run(changes))
     assert '--what-if' in text_of(run(changes, tune=True))
+    # In this order, because the untuned study stores a control at the attacked variant's rate.
+    assert '--what-if' not in text_of(run(changes))
 
 
 @pytest.mark.usefixtures('few_seeds')

@@ -39,6 +39,16 @@ def attack_did_harm(study: Study, _: Sequence[Comparison]) -> Iterator[Phrase]:
         )
 
 
+def is_harm_in_doubt(study: Study) -> bool:
+    """Return whether untargeted attacks leave the mean unharmed, while a variant scores worse.
+
+    That may be the cost of the variant's own rule, as is usual for Krum.
+    """
+    pairs = [pair for pair in study.attack_controls.pairs if not is_targeted(pair.runs[0])]
+    harms_mean = any(_is_harmed(study, pair.attacked, pair.clean) for pair in pairs)
+    return bool(pairs) and not harms_mean and _did_harm(study, pairs)
+
+
 def _may_omit_harm(run: Run) -> bool:
     """Return whether a run's scores are from before an attack took effect, or after it ended."""
     return 'last_scores' in run.manifest or any(role.get('until') for role in attacking_roles(run))

@@ -87,7 +87,7 @@ def test_nothing_is_bold_without_a_test(study_of):
     assert not any(cell.best for row in table.rows for cell in row.cells)
     marked = [['†' in cell.text for cell in row.cells[:2]] for row in table.rows]
     assert marked == [[True, False], [False, True]]
-    assert '† Highest mean in the column.' in table.note
+    assert '† Highest mean of all rules.' in table.note
 
 
 def test_with_one_seed_the_headline_gives_the_values_and_claims_no_lead(study_of):
