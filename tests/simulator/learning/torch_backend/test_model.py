@@ -8,6 +8,7 @@ import pytest
 from click.testing import CliRunner
 
 from simulator.cli import main
+from simulator.diagnostics.notices import collect_warnings
 from simulator.host.devices import device_type
 from simulator.learning import Learning, Task
 from simulator.learning.data.shipped import digits
@@ -283,3 +284,26 @@ def test_the_shipped_resnet_runs_in_its_scenario(tmp_path):
     first, _ = tmp_path.rglob('model.npz')
     with np.load(first) as model:  # the built-in `resnet18` has running statistics
         assert not len(model.get('statistics', ()))
+
+
+def test_a_running_mean_is_exchanged_if_its_first_inputs_are_zero():
+    module = nn.Sequential(nn.Flatten(), nn.Linear(64, 10, bias=False), nn.BatchNorm1d(10))
+    nn.init.zeros_(module[1].weight)
+    model = build_plugin_model(lambda: module, TASK)
+    images, labels = batch(workers=1)
+    result = model.losses_and_gradients(np.ones((1, model.dimension), np.float32), images, labels)
+    sums = images.sum(axis=(2, 3))
+    expected = np.repeat([sums.mean(), sums.var(ddof=1)], 10)
+    np.testing.assert_allclose(result.statistics[0], expected, rtol=1e-4)
+
+
+def test_parameters_that_share_only_their_memory_get_a_warning():
+    module = nn.Sequential(nn.Flatten(), nn.Linear(64, 64), nn.Linear(64, 64), nn.Linear(64, 10))
+    module[2].weight.data = module[1].weight.data.t()
+    with collect_warnings() as messages:
+        build_plugin_model(lambda: module, TASK)
+    assert '`1.weight` and `2.weight` share their memory' in messages[0]
+    module[2].weight = module[1].weight
+    with collect_warnings() as messages:
+        build_plugin_model(lambda: module, TASK)
+    assert not messages

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Iterator
+from typing import Any
 
 from simulator.diagnostics.notices import warn
 from simulator.learning.torch_backend.modules.objective import Objective
@@ -26,6 +27,23 @@ def warn_of_limits(
             'because a step cannot communicate. To normalize the global batch, use one worker with '
             'that batch size. Otherwise, use `BatchNorm` or `GroupNorm`.'
         )
+
+
+def warn_of_shared_memory(original: Any) -> None:
+    """Warn if the user's module ties two parameters through `data`, which copying undoes."""
+    import torch
+
+    names: dict[int, str] = {}
+    for name, parameter in original.named_parameters():
+        is_trained = type(parameter) is torch.nn.Parameter and parameter.requires_grad
+        address = parameter.data_ptr() if is_trained else 0  # 0 also for an empty tensor
+        if address and names.setdefault(address, name) != name:
+            warn_about_model(
+                f'The parameters `{names[address]}` and `{name}` share their memory, but the run '
+                'trains them separately. To tie them, use one `Parameter` in both places. '
+                'Otherwise, call `clone()` on the values.'
+            )
+            return
 
 
 def warn_about_model(message: str) -> None:
