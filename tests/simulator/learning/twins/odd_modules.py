@@ -260,3 +260,178 @@ class MnistExample(nn.Module):
     def forward(self, images):
         maps = functional.relu(functional.max_pool2d(self.dropout(self.convolution(images)), 2))
         return functional.log_softmax(self.out(maps.view(maps.size(0), -1)), dim=1)
+
+
+@case()
+class ByType(Plain):
+    def forward(self, inputs):
+        is_early = not isinstance(inputs, torch.Tensor) or bosphorus.current_round() < 3
+        return self.classify(inputs, rectifies=is_early)
+
+
+@case()
+class ByPrecision(Plain):
+    def forward(self, inputs):
+        return self.classify(inputs, rectifies=self.out.weight.dtype == torch.float64)
+
+
+@case()
+class ByGradientMode(Plain):
+    def forward(self, inputs):
+        return self.classify(inputs, rectifies=torch.is_grad_enabled())
+
+
+@case()
+class ByBatchSizeInSet(Plain):
+    def forward(self, inputs):
+        return self.classify(inputs, rectifies=inputs.shape[0] not in {24, 32})
+
+
+@case()
+class ByBatchSizeAsString(Plain):
+    def forward(self, inputs):
+        return self.classify(inputs, rectifies=f'{inputs.size(0)}' != '24')
+
+
+@case()
+class IteratorState(Plain):
+    def __init__(self):
+        super().__init__()
+        self.schedule = iter(range(10_000))
+
+    def forward(self, inputs):
+        for step in self.schedule:
+            return self.classify(inputs, rectifies=step < 9)
+        return None
+
+
+@case()
+class AliasedListState(Plain):
+    def forward(self, inputs):
+        log = self.log
+        log += [1]
+        return self.classify(inputs, rectifies=len(log) < 9)
+
+
+@case()
+class ScheduledProperty(Plain):
+    @property
+    def is_early(self):
+        return bosphorus.current_round() < 3
+
+    def forward(self, inputs):
+        return self.classify(inputs, rectifies=self.is_early)
+
+
+class ScheduledFlag(int):
+    def __bool__(self):
+        return bosphorus.current_round() < 3
+
+
+@case()
+class ByNumberSubclass(Plain):
+    is_early = ScheduledFlag(1)
+
+    def forward(self, inputs):
+        return self.classify(inputs, rectifies=self.is_early)
+
+
+class GrowingSequential(nn.Sequential):
+    def __iter__(self):
+        layers = list(super().__iter__())
+        return iter(layers[:1] if bosphorus.current_round() < 3 else layers)
+
+
+@case()
+def growing_sequential():
+    return GrowingSequential(Plain(), nn.Tanh())
+
+
+@case()
+class DiscardedInPlace(Plain):
+    def forward(self, inputs):
+        hidden = self.hidden(inputs)
+        functional.relu(hidden, inplace=True)
+        return self.out(hidden)
+
+
+@case()
+class DiscardedDropout(Plain):
+    def forward(self, inputs):
+        outputs = self.out(functional.dropout(self.hidden(inputs), 0.3, self.training))
+        functional.dropout(outputs, 0.5, self.training)
+        return outputs
+
+
+@case(has_twin=True)
+def overwrites_inputs():
+    return nn.Sequential(nn.Dropout(0.2, inplace=True), Plain())
+
+
+@case()
+def cumulative_statistics():
+    return nn.Sequential(nn.BatchNorm1d(12, momentum=None), Plain())
+
+
+@case()
+def unusual_batch_norm():
+    return nn.Sequential(nn.BatchNorm1d(12, eps=0.1, momentum=0.7), Plain())
+
+
+@case()
+def frozen_bias():
+    model = Plain()
+    model.hidden.bias.requires_grad_(False)
+    return model
+
+
+@case(has_twin=True)
+def shared_storage():
+    """Both paths untie the two weights, with a warning."""
+    first, second = nn.Linear(12, 12), nn.Linear(12, 12)
+    second.weight = nn.Parameter(first.weight.data.t())
+    return nn.Sequential(first, nn.Tanh(), second, Plain())
+
+
+@case()
+def ignored_class():
+    return Plain(), nn.CrossEntropyLoss(ignore_index=9)
+
+
+@case()
+def patched_layer():
+    class Scheduled(nn.ReLU):
+        def _call_impl(self, inputs):
+            return inputs.relu() if bosphorus.current_round() < 3 else inputs.tanh()
+
+    return nn.Sequential(nn.Linear(12, 8), Scheduled(), nn.Linear(8, 10))
+
+
+@case(inputs=(8, 8))
+class LayersByName(nn.Module):
+    def __init__(self):
+        super().__init__()
+        self.layers = nn.ModuleDict(
+            {'first': nn.Conv2d(1, 3, 3), 'second': nn.Conv2d(3, 4, 3), 'out': nn.Linear(16, 10)}
+        )
+        self.to(memory_format=torch.channels_last)
+
+    def forward(self, images):
+        for name in ('first', 'second'):
+            images = self.layers[name](images).relu()
+        return self.layers['out'](functional.max_pool2d(images, 2).reshape(-1, 16))
+
+
+@case(has_twin=True, inputs=(8, 8))
+def channels_last():
+    features = nn.Conv2d(1, 3, 3), nn.Dropout(), nn.Conv2d(3, 4, 3), nn.Dropout()
+    model = nn.Sequential(*features, nn.Flatten(), nn.Linear(64, 10))
+    return model.to(memory_format=torch.channels_last)
+
+
+@case(has_twin=True)
+def zeros_before_batch_norm():
+    first = nn.Linear(12, 12)
+    nn.init.zeros_(first.weight)
+    nn.init.zeros_(first.bias)
+    return nn.Sequential(first, nn.BatchNorm1d(12), nn.Tanh(), nn.Linear(12, 10))

@@ -72,6 +72,13 @@ def clamping_sgd(module):
     return torch.optim.SGD(module.parameters(), 0.02)
 
 
+def sgd_without_dropout(module):
+    for layer in module.modules():
+        if isinstance(layer, nn.Dropout):
+            layer.eval()
+    return torch.optim.SGD(module.parameters(), 0.02)
+
+
 def normalized_sgd(*, lr: float = 0.05) -> Optimizer:
     """Takes one worker at a time, as the optimizer of a module may."""
 
@@ -93,7 +100,23 @@ def late_step(node):
         node.apply((yield node.all_reduce(gradient)))
 
 
+def halved_gradient_norm(module, batch):
+    module.out.bias.register_hook(lambda gradient: gradient / 2)
+    doubled_loss(module, batch).backward()
+    return module.out.bias.grad.norm()
+
+
+@algorithm
+def hooking_call(node):
+    """All-reduce with a function whose gradient hook must be gone in the next call."""
+    for _ in node.rounds():
+        norm = yield node.call(halved_gradient_norm, node.model, node.next_batch())
+        gradient = yield node.gradient(node.model)
+        node.apply((yield node.all_reduce(gradient * float(norm))))
+
+
 IN_TWIN = {
+    'hooking call': {'training': hooking_call},
     'ddp': {'training': 'ddp', 'optimizer': MOMENTUM},
     'augmentation': {'augmentation': {'crop': 1, 'flip': True}},
     'gossip': {'training': 'gossip'},
@@ -113,6 +136,7 @@ IN_LOOP = {
     'torch local steps': {'optimizer': scheduled_sgd},
     'plug-in optimizer': {'optimizer': normalized_sgd},
     'hooking optimizer': {'training': 'all_reduce', 'optimizer': clamping_sgd},
+    'mode-setting optimizer': {'training': 'all_reduce', 'optimizer': sgd_without_dropout},
     'accumulation': {'gradient_accumulation_steps': 2},
     'late step': {'training': late_step},
 }

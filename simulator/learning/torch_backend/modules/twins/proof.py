@@ -156,7 +156,10 @@ def _observe_masks(module: Any, template: Template, chain: Chain) -> list[Mask]:
             tensors.append(arguments[0])
         return operator(*arguments, **options)
 
-    if favors_channels_last(template):  # as the workers' copies do
+    # Use the memory layout of the workers' copies, whose parameters are views of one vector.
+    for leaf in module.parameters():
+        leaf.data = leaf.detach().flatten().view(leaf.shape)
+    if favors_channels_last(template):
         use_channels_last(module)
     with intercept_operators(record):
         template.inputs.run(module, template.inputs.trial())

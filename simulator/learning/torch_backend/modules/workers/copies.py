@@ -99,8 +99,6 @@ class ModuleCopy:
         updates: Sequence[TorchUpdate],
         target: Target,
         shared: set[int],
-        *,
-        has_state: bool,
     ):
         self.replica, self.module = replica, replica.module
         self.trainer = trainer = trainer_of(self.module)
@@ -112,7 +110,7 @@ class ModuleCopy:
             trainer.open_optimizer = lambda: self.open_optimizer()  # noqa: PLW0108 - not its state
         elif trainer:
             trainer.use_placeholder_optimizer()
-        replica.track(shared, has_state=has_state)
+        replica.track(shared, has_state=True)  # `node.call` can add a hook to any module
         if replica.objects.unsaved and target.workers > 1:
             warn_about_model(
                 f'All workers share {replica.objects.unsaved} of the module. Use a counter instead.'
