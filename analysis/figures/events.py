@@ -39,7 +39,7 @@ def mark_events(ax: Axes, groups: Sequence[Group], x: str) -> None:
     _shade_attacks(ax, groups, x)
     by_event: dict[Event, dict[Group, float]] = {}
     for group in groups:
-        for event in _events(group):
+        for event in marked_events(group):
             located = (locate_event(run, event, x) for run in group.runs)
             if places := [place for place in located if place is not None]:
                 by_event.setdefault(event, {})[group] = fmean(places)
@@ -90,7 +90,7 @@ def _label(ax: Axes, text: str, place: float) -> None:
     )  # fmt: skip
 
 
-def _events(group: Group) -> list[Event]:
+def marked_events(group: Group) -> list[Event]:
     """Return the events that all seeds of a group share, unless there are too many."""
     outages = set.intersection(*({*(unscheduled_outages(run) or ())} for run in group.runs))
     shared = sorted(event for event in outages if event.start > 0)

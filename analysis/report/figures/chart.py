@@ -10,7 +10,9 @@ import numpy as np
 from numpy.typing import NDArray
 
 from analysis.arrangement.factors import find_factors
+from analysis.arrangement.groups import Group
 from analysis.figures.curves import progress_axis
+from analysis.figures.events import marked_events
 from analysis.figures.style import LOOKS, look
 from analysis.figures.svg import VARIABLES
 from analysis.metrics.curves import (
@@ -20,6 +22,7 @@ from analysis.metrics.curves import (
     curve_before_divergence,
     has_diverged,
 )
+from analysis.metrics.events import Event, attack_ends, locate_event
 from analysis.reading.load import Run
 from analysis.report.figures.curves import has_curve
 from analysis.report.figures.main_figure import cost_axis, main_curve
@@ -53,7 +56,7 @@ def chart_data(study: Study) -> dict[str, Any] | None:
     arrays = _Arrays()
     positions = {group: position for position, group in enumerate(design.groups)}
     cells = sorted(design.cells.items())
-    runs = [[_encode_run(run, metrics, arrays) for run in group.runs] for group in positions]
+    runs = [_encode_group(group, metrics, arrays) for group in positions]
     return {
         'metrics': [_describe_metric(study, metric) for metric in metrics],
         'axes': [
@@ -93,6 +96,20 @@ def _describe_metric(study: Study, metric: str) -> dict[str, Any]:
         'note': f'{caption} {mixed_scopes_note(metric, groups)}'.strip(),
         'target': target.value if target else None,
     }
+
+
+def _encode_group(group: Group, metrics: Sequence[str], arrays: _Arrays) -> list[dict[str, Any]]:
+    events = [*marked_events(group), *attack_ends(group.first)]
+    return [
+        _encode_run(run, metrics, arrays) | {'events': [_locate(run, event) for event in events]}
+        for run in group.runs
+    ]
+
+
+def _locate(run: Run, event: Event) -> dict[str, Any]:
+    """Return an event's position on each axis, which is None if the run ended before it."""
+    positions = {axis: locate_event(run, event, axis) for axis in _UNITS}
+    return {'id': repr(event), 'label': event.noun, **positions}
 
 
 def _encode_run(run: Run, metrics: Sequence[str], arrays: _Arrays) -> dict[str, Any]:

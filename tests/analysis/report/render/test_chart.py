@@ -11,6 +11,7 @@ from analysis.reading.load import load
 from analysis.report import write
 from analysis.report.figures.chart import chart_data
 from analysis.report.study import Study
+from simulator.recording.folder import note
 
 pytestmark = pytest.mark.slow
 
@@ -170,6 +171,29 @@ def test_a_page_that_is_copied_alone_keeps_a_static_curve(page, drive):
     seen = drive(page, OPEN + script)
     assert 'folder my #1-data next to the page' in seen['note']
     assert [height > 0 for height in seen['heights']] == [False, True]
+
+
+@pytest.mark.browser
+def test_the_chart_marks_the_start_and_the_end_of_an_attack(make, drive, tmp_path):
+    runs = write_runs(make, tmp_path / 'runs', 'ab', (2,), (1,), (1, 2), 11)
+    for run in load(runs).runs:
+        until = {'rounds': 8 if run.variant == 'a' else 99}  # b ends before its attack does
+        role = {'nodes': [1], 'attack': 'sign_flip', 'from': {'seconds': 4}, 'until': until}
+        note(run.folder, byzantine={'workers': role})
+    script = """
+    for (const choice of ['simulated time', 'rounds', 'seed 2']) {
+      await choose(choice);
+      seen[choice] = plot.layout.shapes.filter((s) => s.label).map((s) => s.x0);
+    }
+    seen.labels = texts('.shape-label-text');
+    seen.colors = plot.layout.shapes.filter((s) => s.label).map((s) => s.line.color);
+    """
+    seen = drive(write([runs], tmp_path / 'report.html'), OPEN + script, with_data=True)
+    assert seen['labels'] == ['attack', 'end of attack']
+    assert [color == '#0072b2' for color in seen['colors']] == [False, True]
+    assert seen['simulated time'] == [4, 12]
+    assert seen['rounds'] == [3, 8]
+    assert seen['seed 2'] == [2, 8]
 
 
 def test_exports_keep_the_curves_that_the_page_leaves_to_the_chart(page, tmp_path):
