@@ -190,14 +190,14 @@ class Failures:
 
 
 def _format_results(metric: Criterion, names: Mapping[Group, Phrase]) -> Phrase:
-    """Give the results of a few named groups in their order, or else their range."""
-    values = {group: metric.format_result(group) for group in names}
-    value, *others = dict.fromkeys(values.values())
+    """Give the results of a few named groups in their order, or else the best and the worst."""
+    value, *others = dict.fromkeys(map(metric.format_result, names))
+    results = {g: compose('{} for {}', metric.format_result(g), name) for g, name in names.items()}
     if others and len(names) < MAX_NAMES:
-        results = [compose('{} for {}', values[group], name) for group, name in names.items()]
-        return compose('{} was {}', metric.subject, join_list(results))
+        return compose('{} was {}', metric.subject, join_list([*results.values()]))
     if others:
-        value = _format_range(metric, names)
+        best, *_, worst = sorted(names, key=lambda g: metric.key(mean_of(metric.completed(g))))
+        return compose('{} ranged from {} to {}', metric.subject, results[best], results[worst])
     listed = join_few([*names.values()], 2)
     if metric.by == 'final_accuracy' and metric.curve == 'test_accuracy':
         return disambiguate(compose('{} reached an accuracy of {}', listed, value))

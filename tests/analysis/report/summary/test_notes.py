@@ -115,6 +115,16 @@ def test_the_summary_says_where_no_variant_learned_anything(make_study):
     assert notice in brief(study).text()
 
 
+def test_the_notice_on_chance_does_not_repeat_the_answer(make_study):
+    figures = {('ring', 2): [0.8], ('tree', 2): [0.9], ('ring', 4): [0.09], ('tree', 4): [0.1]}
+    study = make_study(figures, by='final_accuracy', vary='star.workers')
+    for run in study.runs:
+        run.manifest['commonest'] = 0.1
+    text = brief(study).text()
+    assert text.startswith('Every variant ended at chance at 4 workers.')
+    assert 'majority class' not in text
+
+
 def test_a_table_of_worst_cases_is_titled_by_its_metric(make_study):
     figures = {(rule, attack): [0.5] for rule in ('krum', 'median') for attack in ('alie', 'ipm')}
     options = {'vary': 'adversary.workers.attack', 'compare': {'by': 'worst_accuracy'}}

@@ -169,6 +169,15 @@ def test_failures_come_first_and_nothing_wins_if_all_fail(write, krum, mean, ope
     assert answer.endswith('Final accuracy was 0.110.') == (mean == 'chance')
 
 
+def test_the_best_and_the_worst_of_many_survivors_are_named(write):
+    last = {'mean': 'divergence', 'krum': 0.7, 'median': 0.85, 'bulyan': 0.6, 'clipping': 0.8}
+    study = write(sweep(**{name: (0.9, 0.9, value) for name, value in last.items()}))
+    assert text_of(study) == (
+        'Mean diverged at 4 Byzantine nodes. '
+        'There, final accuracy ranged from 0.850 for median to 0.600 for bulyan.'
+    )
+
+
 def test_a_survivor_does_not_win_by_luck(make_study):
     results = {(name, n): seeds(0.8) for name in ('krum', 'median', 'mean') for n in (0, 2)}
     results |= {('mean', 2): [None] * 5, ('krum', 2): [0.9, 0.7, 0.85, 0.75, 0.85]}
