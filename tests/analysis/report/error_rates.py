@@ -75,9 +75,7 @@ def claims(values, **options):
     """Return the pairs (ahead, behind) of variants that a report separates."""
     study = study_of(values, **options)
     if 'baseline' in options or 'reference' in options:
-        answer = answer_of(study)
-        # A sweep also states its winners, which are the family of `along_an_axis`.
-        pairs = answer.comparisons if study.compared else answer.unstated
+        pairs = answer_of(study).comparisons
         return {(a.index, b.index) for a, b, test in pairs if test.significant}
     rankings = verdicts(study.criterion, study.design)
     if not study.compared:  # of several conditions, the headline names only winners
@@ -133,6 +131,19 @@ def baseline_variant(rng, variants):
 
 
 def baseline_condition(rng, variants):
+    """A variant is said to differ from itself under the baseline condition."""
+    pairs = claims(times(rng, variants, 2), axis='size', reference=0)
+    return any(ahead == behind for ahead, behind in pairs)
+
+
+def winner_with_a_baseline_condition(rng, variants):
+    """The remaining claims of such a study, which have a sentence of their own."""
+    pairs = claims(times(rng, variants, 2), axis='size', reference=0)
+    return any(ahead != behind for ahead, behind in pairs)
+
+
+def winner_or_baseline_condition(rng, variants):
+    """Either family has a false claim. Each has its own 5 %, so their rates add up."""
     return bool(claims(times(rng, variants, 2), axis='size', reference=0))
 
 
@@ -157,6 +168,7 @@ FALSE_CLAIMS = [
     by_condition,
     baseline_variant,
     baseline_condition,
+    winner_with_a_baseline_condition,
     retained_accuracy,
     crossing_table,
 ]
@@ -182,6 +194,7 @@ def rate(trial, variants, studies):
 
 if __name__ == '__main__':
     studies = int(sys.argv[1]) if sys.argv[1:] else 1000
-    for trial in [*FALSE_CLAIMS, bimodal, finds_winner(3), finds_winner(5)]:
+    beyond_the_promise = [winner_or_baseline_condition, bimodal]
+    for trial in [*FALSE_CLAIMS, *beyond_the_promise, finds_winner(3), finds_winner(5)]:
         rates = ' | '.join(f'{100 * rate(trial, k, studies):.1f} %' for k in (2, 5, 10))
         print(f'| {trial.__name__} | {rates} |', flush=True)  # noqa: T201

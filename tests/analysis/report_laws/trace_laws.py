@@ -126,12 +126,12 @@ def answer_has_the_values_and_the_best_variant(screen):
 def sweep_gives_the_ends_of_each_named_variant(screen):
     if not screen.settings.swept or not re.search(r'\. (From |At [^,]* and )', screen.headline):
         return
-    if 'ended at chance' in screen.headline:  # the values end before that condition
-        return
     slack = SLACK.get(screen.by, 0.002)
     change = f' ({NUMBER})(?: samples/s| rounds)? (?:to|and) ({NUMBER})(?: samples/s| rounds)?'
     assert len(screen.runs.keys() & re.findall(NAME, screen.headline)) >= 2
-    for start, _, _, end, _, _, name in re.findall(f'{change} with {NAME}', screen.headline):
+    clauses = re.findall(f'{change} with (?:both |each of )?{NAME}', screen.headline)
+    assert clauses
+    for start, _, _, end, _, _, name in clauses:
         by_condition = {}
         for run in screen.runs[name]:
             by_condition.setdefault(str(run.manifest['vary'] | {'seed': 0}), []).append(run)
