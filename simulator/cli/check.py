@@ -259,12 +259,12 @@ def _show(path: Path, specs: list[RunSpec]) -> None:
     _show_exchanges(specs)
     show_clusters(runs)
     show_data(runs)
-    _show_needs(specs, runs)
     models = _models(runs)
     if models:
         heads = ['variant', 'parameters', 'size', 'forward FLOPs per sample', 'trainable layers']
         show_table(heads, models, title='models')
     _show_module_paths(runs)
+    _show_needs(specs, runs)
     _show_warnings(specs, runs)
 
 

@@ -101,6 +101,6 @@ def _format(scores: Scores, key: str) -> str:
         return '–'
     value = _value(scores, key)
     if abs(value) == inf:
-        return 'NaN'
+        return 'diverged'
     text = f'{value:.3g}' if key == 'test_loss' else f'{value:.3f}'
     return f'{text} in the last round' if scores.get('is_last_model') else text
