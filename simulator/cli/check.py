@@ -263,8 +263,8 @@ def _show(path: Path, specs: list[RunSpec]) -> None:
     if models:
         heads = ['variant', 'parameters', 'size', 'forward FLOPs per sample', 'trainable layers']
         show_table(heads, models, title='models')
-    _show_module_paths(runs)
     _show_needs(specs, runs)
+    _show_module_paths(runs)
     _show_warnings(specs, runs)
 
 

@@ -310,7 +310,7 @@ def test_custom_algorithm_with_running_statistics_and_little_memory_warns(tmp_pa
             node.apply((yield node.all_reduce((yield node.gradient(node.model)))))
 
     content = scenario(undeclared, model=NORMALIZED, cluster={'device': {'memory': '50 kB'}})
-    content['training'] = {undeclared: {'aggregation': {'cge': {'f': 1}}}}
+    content['training'] = {undeclared: {'aggregation': 'sign_majority'}}
     assert summary_of(content, tmp_path)['doubt_kinds'] == ['approximate_costs', 'rule_bypassed']
 
 
