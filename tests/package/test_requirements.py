@@ -48,7 +48,7 @@ def test_the_source_imports_every_dependency_and_nothing_undeclared():
     optional = names_of(line for name in extras.keys() - {'dev', 'docs'} for line in extras[name])
     required = names_of(PROJECT['dependencies'])
     assert not imported - required - optional
-    assert not required - imported
+    assert required - imported == {'plotly'}  # reports copy its script without importing it
 
 
 def test_the_package_and_the_citation_have_one_version():

@@ -134,7 +134,9 @@ def test_every_scenario_gets_a_headline_with_one_seed(tmp_path, monkeypatch):
     assert [file for file, headline in headlines.items() if not RESULT.search(headline)] == []
     sentences = [sentence for text in headlines.values() for sentence in text.split('. ')]
     assert [text for text in sentences if len(text.split()) > SWEEP_WORDS] == []
-    others = [headlines[file] for file, quote in QUOTES if not re.search('From |With |At ', quote)]
+    others = [
+        headlines[file] for file, quote in QUOTES if not re.search(r'(From|With|At)\s', quote)
+    ]
     clauses = [clause for headline in others for clause in re.split('[.;] ', headline)]
     assert [clause for clause in clauses if len(clause.split()) > 35] == []
 
