@@ -40,6 +40,11 @@ def is_costly(case: str, markers: Iterable[str]) -> bool:
     return not COSTLY_MARKERS.isdisjoint(markers) and not runs_in_full(case)
 
 
+def is_deferred(function: str) -> bool:
+    """Return whether CI leaves a test function to `make test-all`, apart from one of many cases."""
+    return function in read_list('deferred.txt')
+
+
 def overlong_families(seconds_by_case: Mapping[str, float]) -> list[tuple[str, float]]:
     """Return the functions whose several cases take too long together, with their seconds."""
     families = defaultdict(list)
@@ -83,14 +88,21 @@ def select_for_ci(family: Family) -> set[str]:
     return select_core(family) | {name for name in family if hash_of(name) % SAMPLED == 0}
 
 
+def select_deferred(family: Family) -> set[str]:
+    """Return one case of a deferred family, or none if it has only one."""
+    return {min(family, key=hash_of)} if len(family) > 1 else set()
+
+
 def select_shard(names: Iterable[str], shard: str) -> set[str]:
     """Return the names in a shard such as ``2/6``."""
     number, count = map(int, shard.split('/'))
     return {name for name in names if hash_of(name) % count == number - 1}
 
 
-def select(family: Family, part: str, *, costly: bool = True) -> set[str]:
+def select(family: Family, part: str, *, costly: bool = True, deferred: bool = False) -> set[str]:
     """Return the names of a family's cases in *part*, which is ``ci``, a shard, or '' for all."""
+    if part == CI and deferred:
+        return select_deferred(family)
     if part == CI:
         return select_for_ci(family) if costly else set(family)
     return select_shard(family, part) if part else set(family)

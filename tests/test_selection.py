@@ -9,6 +9,7 @@ from pathlib import Path
 
 import pytest
 
+from tests.mutants import listed
 from tests.selection import is_costly, overlong_families, parse_part, read_list, select
 
 ROOT = Path(__file__).parents[1]
@@ -66,12 +67,25 @@ def test_an_invalid_part_is_rejected(text):
         parse_part(text)
 
 
-def test_every_listed_path_exists():
+@pytest.mark.parametrize(('size', 'in_ci'), [(1, 0), (2, 1), (100, 1)])
+def test_only_ci_leaves_out_the_cases_of_a_deferred_function(size, in_ci):
+    family = make_family(seed=size)
+    assert len(select(family, 'ci', deferred=True)) == in_ci
+    assert select(family, '', deferred=True) == select(family, '1/1', deferred=True) == set(family)
+
+
+def test_no_promise_and_no_test_of_a_mutant_is_deferred():
+    needed = *read_list('in_full.txt'), *(path for mutant in listed(()) for path in mutant.tests)
+    assert [path for path in read_list('deferred.txt') if path.startswith(needed)] == []
+
+
+@pytest.mark.parametrize('name', ['in_full.txt', 'deferred.txt'])
+def test_every_listed_path_exists(name):
     def exists(path):
         file, *names = path.split('::')
         return (ROOT / file).exists() and all(name in (ROOT / file).read_text() for name in names)
 
-    assert [path for path in read_list('in_full.txt') if not exists(path)] == []
+    assert [path for path in read_list(name) if not exists(path)] == []
 
 
 def test_only_marked_cases_outside_the_promises_are_costly():
