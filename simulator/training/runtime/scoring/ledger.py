@@ -9,7 +9,7 @@ from typing import NamedTuple
 
 from simulator.training.experiment import Experiment
 from simulator.training.runtime.execution.state import NodeState, Roster
-from simulator.training.runtime.lazy.vectors import Contribution, samples_of
+from simulator.training.runtime.lazy.vectors import Contribution, OwnWork, samples_of
 from simulator.training.runtime.messaging.messages import (
     Message,
     message_payload,
@@ -84,21 +84,33 @@ class Ledger:
         node.used = []
         node.received = []
 
-    def take_uncounted(self, round_: int) -> list[Contribution]:
+    def take_uncounted(self, round_: int) -> tuple[list[Contribution], list[Contribution]]:
         """Remove and return the contributions of *round_* that no earlier round has counted.
 
-        One whose result is still unused is listed again when a program uses it.
+        One whose result is still unused is listed again when a program uses it. The second list has
+        the contributions that were used for the first time, other than as `OwnWork`.
         """
         # Current models include the work of the nodes that are ahead.
         rounds = [*self._used] if self._cluster.is_asynchronous else [round_]
         used = [items for number in rounds for items in self._used.pop(number, {}).values()]
-        listed = dict.fromkeys(chain(self._used_late, *used))
+        own = [items for items in used if type(items) is OwnWork]
+        others = [items for items in used if type(items) is not OwnWork]
+        listed = dict.fromkeys(chain(self._used_late, *others))
+        shared = [
+            item for item in listed if item.is_used and (item.is_unshared or not item.counted)
+        ]
+        for contribution in shared:
+            contribution.is_unshared = False
+        for contribution in chain(*own):
+            if not (contribution.counted or contribution in listed):
+                contribution.is_unshared = True
+                listed[contribution] = None
         self._used_late.clear()
         uncounted = [contribution for contribution in listed if not contribution.counted]
         for contribution in uncounted:
             if not contribution.is_used:  # abandoned, or delayed until a later round
                 contribution.on_use = self._used_late.append
-        return uncounted
+        return uncounted, shared
 
     def count(self, round_: int, contributions: Sequence[Contribution]) -> RoundWork:
         """Mark evaluated *contributions* as counted, and return their totals."""
