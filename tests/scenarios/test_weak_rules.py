@@ -124,6 +124,12 @@ def test_the_good_rule_of_a_stress_test_withstands_the_search(name):
     assert bosphorus.run(spec.resolved, progress=False).totals()['test_accuracy'].item() > 0.8
 
 
+def test_the_answer_about_one_rule_names_no_pooled_attack():
+    results = bosphorus.run('byzantine/stress_test', sets=['stop.rounds=15'], progress=False)
+    assert 'under the worst attack' in results.headline
+    assert 'sign_flip' not in results.headline
+
+
 def test_the_gossip_stress_test_breaks_a_gossip_rule():
     sets = ['training.gossip.aggregation=within_mean_distance']
     scenario = attacked_runs('gossip_stress_test')[1].resolved
