@@ -257,13 +257,13 @@ def _show(path: Path, specs: list[RunSpec]) -> None:
     _show_skipped(specs)
     show_differences(specs)
     _show_exchanges(specs)
+    _show_needs(specs, runs)
     show_clusters(runs)
     show_data(runs)
     models = _models(runs)
     if models:
         heads = ['variant', 'parameters', 'size', 'forward FLOPs per sample', 'trainable layers']
         show_table(heads, models, title='models')
-    _show_needs(specs, runs)
     _show_module_paths(runs)
     _show_warnings(specs, runs)
 
