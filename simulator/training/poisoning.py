@@ -10,7 +10,7 @@ from simulator.diagnostics.notices import warn
 from simulator.learning import Learning
 from simulator.learning.data import Samples
 from simulator.learning.models.losses import Targets, are_labels
-from simulator.registry import AttackProperties
+from simulator.registry.robust import declares_test_set
 from simulator.robust.attacks import poison_samples
 from simulator.robust.attacks.defaults import Defaults, collect_defaults
 from simulator.robust.attacks.stamps import collect_stamps, locate_triggers
@@ -62,11 +62,7 @@ def poison_workers(
 
 def _warn_of_moved_changes(attacks: Sequence[Choice]) -> None:
     """Warn if a targeted attack has changed inputs in a way that crops and flips move."""
-    targeted = [
-        attack.name
-        for attack in attacks
-        if attack.properties.measures is not AttackProperties.measures
-    ]
+    targeted = [attack.name for attack in attacks if declares_test_set(attack.properties)]
     if targeted:
         warn(
             f'adversary: The images of `{targeted[-1]}` are cropped or flipped after a plug-in has '

@@ -1,0 +1,14 @@
+"""A backdoor's success says nothing about the defaults of another attack in the run."""
+
+from simulator.diagnostics.notices import collect_warnings
+from simulator.registry import ATTACKS
+from simulator.training.adversary import Adversary
+
+
+def test_a_successful_backdoor_silences_only_its_own_warning():
+    adversary = Adversary()
+    for name in 'backdoor', 'alie':
+        adversary.defaults[ATTACKS.read(name)].warnings['option'] = name
+    with collect_warnings() as messages:
+        adversary.warn_of_harmless_defaults(success_rate=1.0)
+    assert messages == ['alie']
