@@ -58,7 +58,7 @@ def describe_unequal_terms(own: Manifest, other: Manifest) -> Iterator[str]:
 
 
 def unequal_terms_warnings(manifests: Iterable[Manifest]) -> list[Diagnostic]:
-    """Return the warnings about the runs of one study that share a seed and a condition."""
+    """Return the warnings about the runs of one study that share a condition."""
     by_condition: dict[str, dict[str, Manifest]] = {}
     for manifest in manifests:
         # The keys of `training` tell the compared algorithms apart, or only some runs have them.

@@ -1,4 +1,4 @@
-"""Add up the needs of a study's runs, and warn if they exceed this machine's memory or disks."""
+"""Sum the needs of a study's runs, and warn if they exceed this machine's memory or disks."""
 
 from __future__ import annotations
 
@@ -50,7 +50,7 @@ class StudyNeeds:
         return sum(nlargest(self.processes, sizes))
 
     def describe_machine(self) -> str:
-        """Return what this machine has."""
+        """Describe this machine's memory and free disk space."""
         memory, disk = rough_bytes(total_memory()), rough_bytes(_free_disk(self.out))
         return f'{memory} of memory and {disk} of free disk space'
 

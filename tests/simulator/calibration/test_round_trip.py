@@ -173,7 +173,7 @@ PARAMETERS = (12 * 24 * 2048 + 2 * 50304) * 2048
 
 
 def ddp_step_seconds(gpus, batch, gbps):
-    """6 FLOP per parameter and token at 150 TFLOPS, then a 16-bit ring at 90 % of the rate."""
+    """6 FLOP per parameter and token at 150 TFLOPS, then a 16-bit ring at 90 % efficiency."""
     computing = 6 * PARAMETERS * MODEL['seq_length'] * batch / 150e12
     return computing + 2 * (gpus - 1) / gpus * 16 * PARAMETERS / (0.9e9 * gbps)
 

@@ -18,7 +18,7 @@ from simulator.training.runtime.lazy.graph import Graph
 from simulator.training.runtime.lazy.held_vectors import held_vectors
 from simulator.training.runtime.lazy.vectors import DONE, Contribution, Vector
 
-SWEEP_BYTES = 2**24  # a sweep is due when one model per round adds up to this
+SWEEP_BYTES = 2**24  # between two sweeps, at one model per round
 MIN_PERIOD = 4  # rounds; in most algorithms, younger work is about to be read or dropped
 MAX_PERIOD = 256  # rounds; with tiny models, the graph itself takes the memory
 GARBAGE_BYTES = 2**27  # of models that dropped training may hold, because a collection is slow
@@ -83,7 +83,7 @@ class Backlog(Monitor):
         self._survivors = 0  # the most `Graph.continued_training` that a collection has left
 
     def before_scoring(self, _: Sequence[Vector], /) -> None:
-        """Evaluate the state that outlives the round, and sweep the nodes if that is due."""
+        """Evaluate the state that outlives the round, and sweep the nodes once per period."""
         if lasting := self._graph.lasting:
             self._graph.settle_unless_discarded(filterfalse(_needs_training, lasting))
             lasting.clear()

@@ -114,7 +114,7 @@ class Confinement:
             raise NoTwinError(f'it uses `{error.name}`') from error
 
     def _confine(self, name: str, value: Any) -> Any:
-        """Return what confined code gets in place of *value*."""
+        """Return a stand-in for *value*, or *value* itself if it is a constant."""
         nn, label = self._nn, f'`{name}`'
         if is_constant(value):
             return value
