@@ -17,8 +17,9 @@ MAX_NAMES: Final = 4
 
 _SMALL_RATIO: Final = 0.015  # below it, a reduction would be rounded to 99 % or 100 %
 
-# No English word has only consonants, or starts with three others than these: sgd, rmsprop.
-_ABBREVIATION = r'[^aeiouy\W]+\b|(?!s[cpt][hlr]|[cst]hr)[^aeiouy\W]{3}'
+# No English word has only consonants, or starts with `ii` or with three other consonants than
+# these: sgd, iid, rmsprop.
+_ABBREVIATION = r'[^aeiouy\W]+\b|ii|(?!s[cpt][hlr]|[cst]hr)[^aeiouy\W]{3}'
 _FIRST_LETTER = re.compile(rf'(?!{_ABBREVIATION})[a-z](?=[a-z]* |[a-z]+\b)')
 
 CODE_SPAN: Final = re.compile(r'(?<!`)`([^`\n]+)`(?!`)')

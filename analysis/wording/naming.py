@@ -13,6 +13,7 @@ from analysis.wording.text import PLURAL, Kind, count
 _KEY_NOUNS: Final = NAMES | {
     'checkpoint.every': 'checkpoint interval',
     'bucketing.size': 'bucket size',
+    'device.memory': 'memory size',
     # These select nodes by number, and do not count them.
     **{
         f'{section}.nodes': '' for section in ('workers', 'peers', 'ranks', 'servers', 'slow_nodes')
@@ -45,8 +46,8 @@ _NOUNS: Final = frozenset({
     'accuracy', 'alpha', 'arity', 'bandwidth', 'batch', 'beta', 'buffer', 'concurrency', 'deadline',
     'decay', 'degree', 'delay', 'delta', 'depth', 'dropout', 'epsilon', 'exponent', 'factor',
     'fraction', 'gamma', 'gap', 'jitter', 'kappa', 'latency', 'length', 'loss', 'margin', 'memory',
-    'momentum', 'multiplier', 'norm', 'offset', 'oversubscription', 'patience', 'penalty', 'period',
-    'probability', 'quorum', 'radius', 'rank', 'rate', 'scale', 'sigma', 'size', 'slack',
+    'momentum', 'multiplier', 'norm', 'offset', 'oversubscription', 'patience', 'pause', 'penalty',
+    'period', 'probability', 'quorum', 'radius', 'rank', 'rate', 'scale', 'sigma', 'size', 'slack',
     'sparsity', 'speed', 'staleness', 'stride', 'target', 'temperature', 'threshold', 'time',
     'timeout', 'tolerance', 'warmup', 'width', 'window',
 })  # fmt: skip

@@ -94,7 +94,7 @@ def _seeds(study: Study, table: Table) -> str:
     criterion = study.criterion
     is_random = any(map(criterion.drawn, study.groups))
     has_random_columns = any(run.manifest.get('drawn', True) for run in study.runs)
-    if not is_random and (table.is_sweep or not has_random_columns):
+    if not is_random and ((table.is_sweep and not table.below) or not has_random_columns):
         return 'The results do not depend on the seed.'
     counts = sorted({len(group.runs) for group in study.groups})
     seeds = format_range(counts[0], counts[-1])

@@ -122,8 +122,7 @@ def _counted_tie(criterion: Criterion, tied: list[Group]) -> Answer:
     if alike := [as_name(group) for group in rivals if criterion.look_equal(first, group)]:
         result = compose('{} shared {}', join_few([as_name(first), *alike], 2), best)
         return Answer(result, tied, doubt=compose('no variant is significantly ahead'))
-    others = f'{len(rivals)} other variants' if rivals[1:] else as_name(rivals[0])
-    doubt = compose('it is not significantly ahead of {}', others)
+    doubt = compose('it is not significantly ahead of {}', join_few([*map(as_name, rivals)], 3))
     return Answer(compose('{} had {}', as_name(first), best), tied, doubt=doubt)
 
 

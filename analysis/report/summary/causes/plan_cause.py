@@ -45,7 +45,7 @@ def explain_gap(criterion: Criterion, pair: Comparison, names: Sequence[Phrase])
     ahead, behind = breakdowns
     if excess := _excess_seconds(criterion, pair, ahead, behind):
         parts = [f'{quantity(time, "seconds")} more on {NOUNS[p]}' for p, time in excess.items()]
-        clause = compose('{}, {} spends {}', names[1], behind.whole, join_list(parts))
+        clause = compose('{} spends {} {}', behind.whole, join_list(parts), names[1])
         return [compose('{} than {}', clause, names[0]), clause]
     if not (part := _telling_part(criterion, pair, ahead, behind)):
         return []

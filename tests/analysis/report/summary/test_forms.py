@@ -122,8 +122,36 @@ def test_the_best_and_the_worst_do_not_depend_on_which_end_is_harder(make_study,
     results = sweep((2, 8), **{name: ends[::direction] for name, ends in times.items()})
     assert re.findall(r's with (\w+)', text_of(make_study(results, vary=WORKERS))) == [
         'best',
+        'b',  # it leads at one end
         'worst',
     ]
+
+
+@pytest.mark.parametrize(
+    ('rival', 'shown'), [((1, 2, 3), ['best', 'rival', 'worst']), ((2, 3, 4), ['best', 'worst'])]
+)
+def test_a_rival_is_given_if_it_denies_the_best_a_lead(make_study, rival, shown):
+    times = {
+        'best': (1, 2, 2.5),
+        'rival': rival,
+        'c': (3, 4, 5),
+        'd': (4, 5, 6),
+        'worst': (7, 8, 9),
+    }
+    text = text_of(make_study(sweep((2, 4, 8), **times), vary=WORKERS))
+    assert re.findall(r's with (\w+)', text) == shown
+
+
+def test_three_conditions_of_a_lead_are_named(make_study):
+    results = sweep(('a', 'b', 'c', 'd', 'e'), smart=(1, 2, 3, 4, 5), fifo=(2, 3, 4, 4, 5))
+    text = text_of(make_study(results, vary=RULE))
+    assert text.startswith('Smart led clearly only with a, b and c.')
+
+
+def test_a_tie_of_four_names_its_variants(make_study):
+    times = [1.0, 1.3, 1.6, 1.9, 2.2]
+    results = {n: [t + 0.01 * k for t in times[k:] + times[:k]] for k, n in enumerate('abcd')}
+    assert 'not significantly ahead of b, c and d.' in text_of(make_study(results))
 
 
 def test_a_sweep_claims_no_lead_and_no_direction_without_a_test(make_study):

@@ -241,7 +241,7 @@ def test_a_close_lead_is_flagged_wherever_it_is_close(make_study):
 def test_a_steady_but_slow_variant_does_not_hide_the_fastest(make_study):
     results = sweep((2, 8), bus=(1, 4), mesh=(1, 3), ring=(1, 2), star=(1, 9), tree=(5, 5))
     study = make_study(results, vary=WORKERS, compare={'by': 'time_to_target', 'baseline': 2})
-    assert named(study) == ['ring', 'star']
+    assert named(study) == ['ring', 'bus', 'star']  # bus ties with ring at 2 workers
 
 
 def test_a_baseline_value_gives_each_of_three_variants(make_study):
@@ -254,14 +254,16 @@ def test_a_baseline_value_gives_each_of_three_variants(make_study):
 def test_a_baseline_value_gives_the_best_and_the_worst_change(make_study):
     results = sweep((2, 8), bus=(1, 2.5), mesh=(1, 2), ring=(1, 3), star=(1, 4), tree=(2, 1))
     study = make_study(results, vary=WORKERS, compare={'by': 'time_to_target', 'baseline': 2})
-    assert named(study) == ['tree', 'star']
-    assert '2 s and 1 s with tree, and 1 s and 4 s with star' in text_of(study)
+    assert named(study) == ['tree', 'bus', 'star']
+    assert '2 s and 1 s with tree, 1 s and 2.5 s with bus, and 1 s and 4 s with star' in text_of(
+        study
+    )
 
 
 def test_a_baseline_value_gives_the_worst_result_of_many(make_study):
     results = sweep((2, 8), bus=(5, 9), mesh=(1, 2), ring=(1, 3), star=(1, 4), tree=(2, 1))
     study = make_study(results, vary=WORKERS, compare={'by': 'time_to_target', 'baseline': 2})
-    assert named(study) == ['tree', 'bus']
+    assert named(study) == ['tree', 'mesh', 'bus']
 
 
 @pytest.mark.parametrize(('variants', 'expected'), [('abc', 'bca'), ('abcdef', 'bfa')])

@@ -178,6 +178,19 @@ def test_the_best_and_the_worst_of_many_survivors_are_named(write):
     )
 
 
+def test_three_failures_each_get_their_condition(write):
+    lines = sweep(
+        mean=(0.9, 'divergence', 'divergence'),
+        krum=(0.9, 0.8, 'divergence'),
+        bulyan=(0.9, 0.8, 'chance'),
+        median=(0.9, 0.8, 0.7),
+    )
+    assert text_of(write(lines)).startswith(
+        'Mean diverged at 2 and 4 Byzantine nodes, krum diverged at 4 Byzantine nodes, and bulyan '
+        'ended at chance at 4 Byzantine nodes.'
+    )
+
+
 def test_a_survivor_does_not_win_by_luck(make_study):
     results = {(name, n): seeds(0.8) for name in ('krum', 'median', 'mean') for n in (0, 2)}
     results |= {('mean', 2): [None] * 5, ('krum', 2): [0.9, 0.7, 0.85, 0.75, 0.85]}

@@ -126,7 +126,7 @@ def test_the_cause_is_not_about_a_third_variant_that_is_further_behind(tmp_path)
     """By its settings, "no interleaving" lies between the two plans that the answer compares."""
     screen = screen_of('parallelism/llama3_70b', tmp_path)
     assert re.match(r'Best plan .* for interleaved pipeline\.', screen)
-    assert 'Why: With interleaved pipeline' in screen
+    assert re.search('Why: [^.]* with interleaved pipeline than with best plan', screen)
 
 
 def test_workers_that_only_lengthen_the_round_get_no_credit(tmp_path):

@@ -142,6 +142,28 @@ def test_a_table_explains_its_values(make_study, figures, drawn, note):
     assert main_table(make_study({'ring': figures, 'tree': figures}, drawn=drawn)).note == note
 
 
+def test_fixed_times_above_random_accuracies_are_not_called_independent_of_the_seed(make_study):
+    results = {(name, workers): [1.0] * 5 for name in ('ring', 'tree') for workers in (2, 4)}
+    study = make_study(results, by='makespan', vary='cluster.topology.star.workers')
+    for run in study.runs:
+        run.manifest['times_drawn'] = False
+        run.summary['test_accuracy'] = (0.9 if run.variant == 'ring' else 0.5) + 0.01 * run.seed
+    table = main_table(study)
+    assert '±' in table.rows[0].cells[0].below[0]
+    assert 'Makespan does not depend on the seed. Mean ± standard deviation' in table.note
+
+
+@pytest.mark.parametrize(('baseline', 'name'), [(2, '2 workers'), ('ring', 'ring')])
+def test_a_tie_names_its_baseline(make_study, baseline, name):
+    cells = [(variant, workers) for variant in ('ring', 'tree') for workers in (2, 4)]
+    results = {
+        cell: [*FIVE[k:], *FIVE[: k - 1], 0.9 * FIVE[k - 1]] for k, cell in enumerate(cells, 1)
+    }
+    compare = {'by': 'time_to_target', 'baseline': baseline}
+    study = make_study(results, vary='cluster.topology.star.workers', compare=compare)
+    assert f'not significantly different from the baseline, {name}.' in main_table(study).note
+
+
 @pytest.mark.parametrize('many', [8, 9])
 def test_a_table_names_omitted_conditions(make_study, many):
     figures = {(name, f'{k} kB'): [float(k)] for name in 'ab' for k in range(1, many + 1)}

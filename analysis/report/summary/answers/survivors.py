@@ -1,0 +1,149 @@
+"""The answer of a study with failures: after them, the results of the variants that survived."""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Iterable, Mapping, Sequence
+from math import isnan
+
+from analysis.arrangement.groups import Group
+from analysis.metrics.robustness import byzantine
+from analysis.ranking.measures import Criterion
+from analysis.ranking.statistics import mean_of
+from analysis.report.phrases import MAX_NAMES
+from analysis.report.study import Study
+from analysis.report.summary.answer import Answer
+from analysis.report.summary.answers.failures import Failures
+from analysis.report.summary.answers.learning import AT_CHANCE, Learning, finished
+from analysis.report.summary.answers.sweep import target_range
+from analysis.report.summary.answers.winners import doubt_on_lead
+from analysis.report.summary.outcomes import Comparison, has_no_mean, subject, summary_mean
+from analysis.report.summary.sentence import (
+    EMPTY,
+    Phrase,
+    compose,
+    disambiguate,
+    join_few,
+    join_list,
+)
+from analysis.wording.text import format_range
+
+Rank = Callable[[Sequence[Group]], Answer]
+
+
+class Survivors:
+    """The variants that did not fail. *rank* gives the ordinary answer about some groups."""
+
+    def __init__(self, study: Study, failures: Failures, rank: Rank):
+        self._study, self._failures, self._rank = study, failures, rank
+        self._learning = Learning(study)
+
+    def answer(self) -> Answer:
+        """State the failures, and then the other results."""
+        study, failures = self._study, self._failures
+        failed = [failures.cells[cell].first for cell in failures.by_cell]
+        others = [g for g in study.compared or study.design.groups if g.first not in failed]
+        places = [place for place in failures.places if self._under(place)]
+        # The study's own design lacks the runs that stalled, so it cannot name their conditions.
+        if places and (study.stalled or any(map(failures.failed, places))):
+            hardest = max(places, key=lambda place: (len(failures.failed(place)), place))
+            rest = self._compare(hardest)
+        elif others or not any(map(study.criterion.arrived, study.groups)):
+            rest = self._rank(study.compared or others)
+        else:  # no failure wins against another
+            metric = study.sentence_criterion
+            scored = [g for g in study.compared or study.groups if not has_no_mean(metric, g)]
+            values = scored and _format_range(metric, scored)
+            rest = Answer(compose('{} was {}', metric.subject, values) if scored else EMPTY)
+        return rest._replace(failure=failures.describe(), failed=[*rest.failed, *failed])
+
+    def _compare(self, place: int) -> Answer:
+        cells, survivors = self._failures.cells, self._under(place)
+        failed = [cells[variant, place] for variant in self._failures.failed(place)]
+        pairs = self._against(next(iter(survivors.values())), failed)
+        named = pairs[0].groups if pairs else ()
+        answer = self._ranking(survivors) or self._results(survivors, place)._replace(named=named)
+        is_attack = bool(pairs) and bool(byzantine(pairs[0].behind.first))
+        return answer._replace(
+            quoted=[*filter(answer.quotes, cells.values())],
+            named=named if is_attack else answer.named,
+            unstated=[*answer.unstated, *pairs],
+            explained=pairs[:1] if is_attack else answer.stated[:1],
+        )
+
+    def _under(self, place: int) -> dict[int, Group]:
+        """Return the finished runs of the variants that did not fail, the best first."""
+        failed = self._failures.failed(place)
+        groups = {v: finished(g) for v, g in self._failures.under(place).items() if v not in failed}
+        groups = {variant: group for variant, group in groups.items() if group.runs}
+        if {failure.verb for failure in failed.values()} == {AT_CHANCE}:
+            groups = {v: g for v, g in groups.items() if self._learning.has_learned(g)}
+        variants = {group: variant for variant, group in groups.items()}
+        ranked = self._metric([*variants]).ranked(variants) if groups else []
+        return {variants[group]: group for group in ranked}
+
+    def _metric(self, groups: Sequence[Group]) -> Criterion:
+        """Return the primary metric, or the final score if that cannot describe *groups*."""
+        criterion, score = self._study.sentence_criterion, self._learning.score
+        is_pooled = criterion.by == 'worst_accuracy' and bool(self._study.stalled)
+        has_values = not is_pooled and not any(has_no_mean(criterion, group) for group in groups)
+        return criterion if has_values or isnan(score.score(groups[0])) else score
+
+    def _results(self, survivors: Mapping[int, Group], place: int) -> Answer:
+        """Give the results of the survivors under a condition."""
+        study, failures, groups = self._study, self._failures, [*survivors.values()]
+        metric = self._metric(groups)
+        names = {group: subject(failures.design, variant) for variant, group in survivors.items()}
+        result = _format_results(metric, names) + ', short of the target' * bool(study.missed)
+        if len(failures.places) == 1:
+            return Answer(result, quoted=groups)
+        is_only_place = {at for _, at in failures.by_cell} == {place}
+        where = 'there' if is_only_place else failures.where([place])
+        is_ranked = metric is study.sentence_criterion and not study.stalled
+        doubt = doubt_on_lead(study, place) if is_ranked and groups[1:] else EMPTY
+        answer = Answer(compose('{}, {}', where, result), quoted=groups, doubt=doubt)
+        return answer.with_additions(target_range(study)) if is_ranked else answer
+
+    def _ranking(self, survivors: Mapping[int, Group]) -> Answer | None:
+        """Compare the survivors under a single condition, unless a failed variant ranks first."""
+        study, firsts = self._study, {group.first for group in survivors.values()}
+        groups = [group for group in study.compared if group.first in firsts]
+        if len(self._failures.places) > 1 or len(groups) < 2 or study.missed:
+            return None
+        return self._rank(groups) if study.criterion.ranked(study.compared)[0] in groups else None
+
+    def _against(self, best: Group, failed: Sequence[Group]) -> list[Comparison]:
+        """Test a survivor against the failed groups, the worst first, to check their settings."""
+        if self._study.stalled:  # the groups do not belong to the study's own design
+            return []
+        criterion = self._study.criterion
+        pairs = [
+            Comparison(best, g, criterion.test(g, best)) for g in criterion.ranked(failed)[::-1]
+        ]
+        return [
+            # Longer runs will not help a variant that has had as many rounds as one that learned.
+            pair._replace(test=pair.test._replace(limit=''))
+            if summary_mean(pair.behind, 'rounds') >= summary_mean(best, 'rounds')
+            else pair
+            for pair in pairs
+        ]
+
+
+def _format_results(metric: Criterion, names: Mapping[Group, Phrase]) -> Phrase:
+    """Give the results of a few named groups in their order, or else the best and the worst."""
+    value, *others = dict.fromkeys(map(metric.format_result, names))
+    results = {g: compose('{} for {}', metric.format_result(g), name) for g, name in names.items()}
+    if others and len(names) < MAX_NAMES:
+        return compose('{} was {}', metric.subject, join_list([*results.values()]))
+    if others:
+        best, *_, worst = sorted(names, key=lambda g: metric.key(mean_of(metric.completed(g))))
+        return compose('{} ranged from {} to {}', metric.subject, results[best], results[worst])
+    listed = join_few([*names.values()], 2)
+    if metric.by == 'final_accuracy' and metric.curve == 'test_accuracy':
+        return disambiguate(compose('{} reached an accuracy of {}', listed, value))
+    result = compose('{} was {}', metric.subject, value)
+    return compose('{} for {}', result, listed) if listed.starts_with_name else result
+
+
+def _format_range(metric: Criterion, groups: Iterable[Group]) -> str:
+    ordered = sorted(groups, key=lambda group: mean_of(metric.completed(group)))
+    return format_range(*map(metric.format_completed, (ordered[0], ordered[-1])))
