@@ -4,22 +4,44 @@ The manifest's `edit` has the name of the `file`, and hashes of what it held whe
 requested: all its `settings`, those of the run's `variant`, and its `search`. `overrides` is a hash
 of the command's overrides, and `search` includes those of its section. `listed` has a hash per
 variant name and varied value in the file, and `used` has those of this run. No hash covers seeds,
-comments or the `compare` section.
+comments or the `compare` section. Runs from before 0.13.0 have no `edit`.
 """
 
 from __future__ import annotations
 
+import hashlib
 import json
 from collections import defaultdict
-from collections.abc import Iterable, Iterator, Mapping
-from typing import Any
+from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
+from typing import Any, Final
 
 from simulator.results.traces import last_requested
 
 Manifest = Mapping[str, Any]
 
+_COMPARABLE_FORMATS: Final = (7, 8, 9)  # they lack `edit`, but write `chosen` as this version does
 
-def find_edited_files(manifests: Iterable[Manifest]) -> list[str]:
+
+def describe_edits(manifests: Iterable[Manifest], argument: Callable[[str], str]) -> list[str]:
+    """Return one warning per edited file. It advises the *argument* that selects a file's runs."""
+    manifests = [*manifests]
+    recorded = [manifest for manifest in manifests if isinstance(manifest.get('edit'), Mapping)]
+    older = [manifest for manifest in manifests if manifest.get('format') in _COMPARABLE_FORMATS]
+    findings = {
+        **dict.fromkeys(
+            _files_with_older_settings(recorded, older),
+            'from before version 0.13.0 have other settings than the latest runs of',
+        ),
+        **dict.fromkeys(_edited_files(recorded), 'come from an earlier edit of'),
+    }
+    return [
+        f'Some runs {finding} {file}. To use only the runs that the file describes now, pass its '
+        f'path, as in {argument(file)}.'
+        for file, finding in findings.items()
+    ]
+
+
+def _edited_files(manifests: Sequence[Manifest]) -> list[str]:
     """Return the scenario files of which no single edit describes all of these runs.
 
     Reusing a run updates its `edit`. So if a command is repeated after an edit, only the runs that
@@ -27,7 +49,6 @@ def find_edited_files(manifests: Iterable[Manifest]) -> list[str]:
     variant was edited in between, or if the file no longer lists their variant or varied values.
     """
     hashes: dict[tuple[str, str], dict[str, set[str]]] = defaultdict(lambda: defaultdict(set))
-    manifests = [manifest for manifest in manifests if isinstance(manifest.get('edit'), Mapping)]
     for manifest in manifests:
         edit = manifest['edit']
         command = edit.get('overrides'), has_tuned_rate(manifest)
@@ -50,12 +71,27 @@ def _files_with_removed_values(manifests: Iterable[Manifest]) -> Iterator[str]:
     return (file for (file, name, _), values in used.items() if values - listed[file, name])
 
 
-def describe_edits(file: str, argument: str) -> str:
-    """Return the warning about an edited *file*, which advises passing the *argument*."""
-    return (
-        f'Some runs come from an earlier edit of {file}. To use only the runs that the file '
-        f'describes now, pass its path, as in {argument}.'
-    )
+def _files_with_older_settings(
+    recorded: Iterable[Manifest], older: Sequence[Manifest]
+) -> Iterator[str]:
+    """Yield each file whose plain runs differ from *older* ones of the same variant and condition.
+
+    The older runs recorded neither their edit nor their overrides, so either can be the reason.
+    """
+    stored: dict[str, set[str]] = defaultdict(set)
+    for manifest in older:
+        if not manifest.get('tuned'):
+            stored[_cell(manifest)].add(_configuration(manifest))
+    for manifest in recorded if stored else ():
+        edit = manifest['edit']
+        is_plain = edit.get('overrides') == digest([]) and not manifest.get('tuned')
+        if is_plain and stored[_cell(manifest)] - {_configuration(manifest)}:
+            yield str(edit.get('file'))
+
+
+def digest(*parts: object) -> str:
+    """Return the hash of some settings, as a manifest's `edit` stores it."""
+    return hashlib.sha256(json.dumps(parts, sort_keys=True).encode()).hexdigest()[:12]
 
 
 def has_tuned_rate(manifest: Manifest) -> bool:
@@ -67,3 +103,8 @@ def _configuration(manifest: Manifest) -> str:
     """Return a key that the seeds of one experiment share. They are current if one of them is."""
     chosen = {**(manifest.get('chosen') or {}), 'seed': None, 'question': None}
     return json.dumps([manifest['variant'], chosen], sort_keys=True)
+
+
+def _cell(manifest: Manifest) -> str:
+    varied = {**(manifest.get('vary') or {}), 'seed': None}
+    return json.dumps([manifest['scenario'], manifest['variant'], varied], sort_keys=True)

@@ -43,7 +43,9 @@ def assert_extends(study, file, plugins):
     options = {'plugins': plugins, 'overrides': tuned, 'out': study.parent, 'progress': False}
     bosphorus.run(file, seed=NEW_SEED, **options)
     results, messages = load_with_warnings(study)
-    assert not [text for text in messages if 'edit' in text or 'cannot be compared' in text]
+    assert not [
+        text for text in messages if re.search('edit|other settings|cannot be compared', text)
+    ]
     runs = results.runs
     for variant in group(runs):
         old = variant.first
@@ -88,6 +90,33 @@ def test_only_a_listed_default_splits_a_stored_study(releases, commit, tmp_path)
             file = home / inputs / f'{study.name}.yaml'
             plugins = [path for path in input_plugins(tmp_path) if path.stem == study.name]
             assert_extends(study, file, plugins)
+
+
+@pytest.mark.parametrize(
+    ('commit', 'name'),
+    [('9f4fb110', 'updates'), ('e252401c', 'applied_to'), ('67d8c702', 'schedules')],
+)
+@pytest.mark.parametrize('is_edited', [False, True])
+def test_only_an_edit_warns_of_runs_from_before_an_upgrade(
+    releases, commit, name, is_edited, tmp_path
+):
+    home = releases / commit
+    study = shutil.copytree(home / 'runs' / name, tmp_path / name)
+    text = (home / 'inputs' / f'{name}.yaml').read_text()
+    file = tmp_path / f'{name}.yaml'
+    file.write_text(re.sub('stop: .*', 'stop: {rounds: 2}', text) if is_edited else text)
+    current = bosphorus.run(file, out=tmp_path, progress=False).folders
+    advice = f"scenario='{name}.yaml'"
+    assert any(advice in message for message in load_with_warnings(study)[1]) == is_edited
+    assert bosphorus.load(study, scenario=file).folders == current
+
+
+def test_an_override_after_an_upgrade_is_no_edit(releases, tmp_path):
+    home = releases / '67d8c702'
+    study = shutil.copytree(home / 'runs/schedules', tmp_path / 'schedules')
+    file = home / 'inputs/schedules.yaml'
+    bosphorus.run(file, sets=['stop.rounds=2'], out=tmp_path, progress=False)
+    assert not [text for text in load_with_warnings(study)[1] if 'scenario=' in text]
 
 
 def test_a_file_selects_its_runs_despite_a_former_default_without_effect(releases):
