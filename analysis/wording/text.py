@@ -241,8 +241,8 @@ def number(value: float, digits: int = 3) -> str:
     --------
     >>> number(1234567.0), number(2.34567), number(0.0001234), number(15.5), number(7.5948e27)
     ('1,234,567', '2.35', '0.000123', '15.5', '7.59e+27')
-    >>> number(999.7)
-    '1,000'
+    >>> number(999.7), number(24799.96, digits=6)
+    ('1,000', '24,800')
     """
     if math.isnan(value):
         return '–'
@@ -252,7 +252,7 @@ def number(value: float, digits: int = 3) -> str:
         return f'{int(value):,}'
     if round(abs(value)) >= 10**digits:
         return f'{value:,.0f}'
-    return f'{value:.{digits}g}'
+    return f'{value:,.{digits}g}'
 
 
 def share(value: float) -> str:

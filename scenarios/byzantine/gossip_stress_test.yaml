@@ -1,6 +1,7 @@
 # yaml-language-server: $schema=../scenario.schema.json
-# Does a search or a fixed attack break a gossip rule? Three attackers join eight honest peers, and
-# all are neighbors. There is one learning rate and one seed. Add your rule with --plugin FILE.py.
+# How accurate is the gossip rule CS+ under the worst of several attacks, including a search? Three
+# attackers join eight honest peers, whose data is IID (gamma 1.0) or skewed (gamma 0.66). All are
+# neighbors, and there is one learning rate and one seed. Add your rule with --plugin FILE.py.
 name: gossip_stress_test
 seed: 1
 stop: {rounds: 60}
