@@ -21,6 +21,8 @@ PRESET_ERROR: Final = StepError(12, 49)
 ERROR_WITH_TCP: Final = StepError(19, 46)
 """The held-out clusters that use TCP, given the measured step of one GPU."""
 ERROR_WITHOUT_TCP: Final = StepError(5, 16)
-"""The other held-out clusters."""
+"""The other held-out clusters. Computing dominates in all of them."""
+NETWORK_BOUND_ERROR: Final = 41
+"""The median error in percent of the held-out clusters whose network is the bottleneck."""
 RANGE_COVERAGE: Final = '70 %'
 """The fraction of the held-out runs whose step time lay in the simulated range."""

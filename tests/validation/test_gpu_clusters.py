@@ -6,7 +6,13 @@ import pandas as pd
 import pytest
 from click.testing import CliRunner
 
-from simulator.results.expected_errors import ERROR_WITH_TCP, ERROR_WITHOUT_TCP, RANGE_COVERAGE
+from simulator.results.expected_errors import (
+    ERROR_WITH_TCP,
+    ERROR_WITHOUT_TCP,
+    NETWORK_BOUND_ERROR,
+    RANGE_COVERAGE,
+)
+from simulator.scenario.build.step_range import MAX_MEASURED_EXPOSURE
 from tests.validation import gpu_clusters
 from tests.validation.gpu_table import HELD_OUT
 
@@ -128,6 +134,9 @@ def test_the_quoted_errors_are_those_of_the_held_out_clusters(held_out):
     is_tcp = held_out['transport'] == 'tcp'
     assert errors(held_out[is_tcp]) == ERROR_WITH_TCP
     assert errors(held_out[~is_tcp]) == ERROR_WITHOUT_TCP
+    assert errors(gpu_clusters.regimes(held_out)['Network-bound'])[0] == NETWORK_BOUND_ERROR
+    exposure = 1 - held_out['single_gpu_step_s'] / held_out['predicted']
+    assert 0.1 < exposure[~is_tcp].max() < MAX_MEASURED_EXPOSURE
     assert f'{gpu_clusters.coverage(held_out)[0]:.0f} %' == RANGE_COVERAGE
     assert errors(gpu_clusters.after_one_step(held_out)) == (12, 35)  # docs/model/step-range.md
 

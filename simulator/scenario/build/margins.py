@@ -9,7 +9,7 @@ from typing import Any
 from simulator.cluster.devices.presets import DEFAULT_STACK, stack_profile
 from simulator.results.expected_errors import PRESET_ERROR
 from simulator.scenario.build.predictions import memory_requirements
-from simulator.scenario.build.speeds import predicted_presets, presets_of_decoder
+from simulator.scenario.build.speeds import predicted_presets, presets_of_decoder, simulates_decoder
 from simulator.scenario.build.step_range import (
     MEASURED_STEP,
     PRESET_STEP,
@@ -31,6 +31,10 @@ FORMULA_ERROR = (
 FLAT_RATE_ERROR = (
     "The GPU preset's speed is not specific to this model, so step times can be wrong by a factor "
     f'of {ROUGH_ESTIMATE.slow:g} or more.'
+)
+PROFILE_RATE_ERROR = (
+    'Without `parallelism`, the profile has one speed for all models and batch sizes. For others '
+    f'than those measured, step times can be wrong by a factor of {ROUGH_ESTIMATE.slow:g} or more.'
 )
 MEASURE_STEP = 'A measured step is better: set `cluster.device.samples_per_second`.'
 COMPRESSION_ERROR = (
@@ -89,9 +93,17 @@ def _step_error(scenario: Scenario) -> tuple[Factors, list[str]]:
         return PRESET_STEP, [*dict.fromkeys(notes), MEASURE_STEP]
     if predicted_presets(scenario):
         return PRESET_STEP, [FORMULA_ERROR, MEASURE_STEP]
-    if device.preset and device.is_supplied('speed') and not device.is_measured:
+    if (
+        device.is_measured
+        or not (device.preset or device.profile)
+        or not device.is_supplied('speed')
+    ):
+        return MEASURED_STEP, []
+    if device.preset:
         return ROUGH_ESTIMATE, [FLAT_RATE_ERROR, MEASURE_STEP]
-    return MEASURED_STEP, []
+    # `calibrate` fits the speed to decoders only.
+    factors = PRESET_STEP if simulates_decoder(scenario) else ROUGH_ESTIMATE
+    return factors, [PROFILE_RATE_ERROR, MEASURE_STEP]
 
 
 def _compression_notes(scenario: Scenario) -> Iterator[str]:
@@ -100,9 +112,9 @@ def _compression_notes(scenario: Scenario) -> Iterator[str]:
     if not compresses or shared_option(scenario.training, 'encode_time') is not None:
         return
     device = scenario.cluster.device
-    if device.preset:
+    if device.preset or device.profile:
         yield COMPRESSION_ERROR
-    elif device.is_measured and device.profile is None:
+    elif device.is_measured:
         yield COMPRESSION_WITHOUT_PRESET
 
 

@@ -62,11 +62,15 @@ def predicted_presets(scenario: Scenario) -> list[str]:
     return list(dict.fromkeys(filter(None, presets)))
 
 
+def simulates_decoder(scenario: Scenario) -> bool:
+    """Return whether `simulate_as` is a decoder-only transformer."""
+    learning = scenario.learning
+    return bool(learning and learning.simulate_as and learning.simulate_as().architecture)
+
+
 def presets_of_decoder(scenario: Scenario) -> list[str]:
     """Return the presets that the cost model of plans times in a run without `parallelism`."""
-    learning = scenario.learning
-    is_decoder = learning and learning.simulate_as and learning.simulate_as().architecture
-    return predicted_presets(scenario) if is_decoder else []
+    return predicted_presets(scenario) if simulates_decoder(scenario) else []
 
 
 def _largest_batch_size(learning: Learning) -> int:

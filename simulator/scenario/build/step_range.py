@@ -12,7 +12,12 @@ from typing import Any, NamedTuple
 import numpy as np
 
 from simulator.cluster.cluster import Cluster
-from simulator.results.expected_errors import ERROR_WITH_TCP, ERROR_WITHOUT_TCP, RANGE_COVERAGE
+from simulator.results.expected_errors import (
+    ERROR_WITH_TCP,
+    ERROR_WITHOUT_TCP,
+    NETWORK_BOUND_ERROR,
+    RANGE_COVERAGE,
+)
 from simulator.scenario.build.speeds import sample_flops
 from simulator.scenario.schema import Scenario
 from simulator.training import Experiment
@@ -34,6 +39,9 @@ HIDDEN_TCP = Factors(0.0, 1.5)
 """Real runs hide far less of their TCP traffic behind the backward pass than simulated ones."""
 
 DECISIVE_FRACTION = 0.1  # of a step
+# Of a step. Every held-out cluster without TCP waits less for communication, so their error does
+# not describe a run that waits more.
+MAX_MEASURED_EXPOSURE = 0.2
 NEAR_BOTTLENECK = 0.8  # of the time of the busiest link
 
 RANGE_MEANING = (
@@ -43,6 +51,10 @@ RANGE_MEANING = (
 TRANSPORT_ERROR = (
     "Given one GPU's measured step, the error on real clusters {transport} had {error}; this split "
     'by transport was chosen after the errors were known.'
+)
+UNMEASURED_REGIME = (
+    'Communication takes much of this step. Such runs were compared with real clusters only over '
+    f'TCP, where the error had a median of {NETWORK_BOUND_ERROR} %.'
 )
 RING_ON_TWO_MACHINES = (
     'On two machines, `auto` takes a tree, but most published runs took about as long as a ring; '
@@ -133,6 +145,8 @@ def range_notes(scenario: Scenario, step: Step) -> Iterator[str]:
     yield RANGE_MEANING
     if scenario.cluster.tcp and step.links.between_nodes:
         yield TRANSPORT_ERROR.format(transport='with TCP', error=ERROR_WITH_TCP)
+    elif step.exposed > MAX_MEASURED_EXPOSURE * step.seconds:
+        yield UNMEASURED_REGIME
     else:
         yield TRANSPORT_ERROR.format(transport='without TCP', error=ERROR_WITHOUT_TCP)
     if step.ring_delay > DECISIVE_FRACTION * step.seconds:

@@ -1,5 +1,7 @@
 """A run on GPUs reports its steady state, and a range that contains published step times."""
 
+import re
+
 import pytest
 from matplotlib.figure import Figure
 
@@ -67,6 +69,37 @@ def test_exposed_communication_and_an_unmeasured_step_widen_the_range(summary):
     preset = summary(scenario(gbps=400, transport='ideal', device='V100'))
     assert width(hidden) < 1.2 < 1.5 < width(preset) < 2 < width(exposed)
     assert RING_ON_TWO_MACHINES not in hidden['margins']
+
+
+@pytest.mark.parametrize(
+    ('transport', 'gbps', 'median'), [('ideal', 400, 5), ('ideal', 10, 41), ('tcp', 400, 19)]
+)
+def test_the_expected_error_is_that_of_similar_real_clusters(summary, transport, gbps, median):
+    margins = ' '.join(summary(scenario(gbps=gbps, transport=transport))['margins'])
+    assert re.findall(r'median of (\d+) %', margins) == [str(median)]
+
+
+@pytest.fixture
+def profile(tmp_path):
+    file = tmp_path / 'profile.yaml'
+    file.write_text(
+        'name: mine\npeak_flops: 312 Tflop/s\nsustained_flops: 139 Tflop/s\nmemory: 80 GB\n'
+        'memory_bandwidth: 2 TB/s\n'
+    )
+    return str(file)
+
+
+def test_the_speed_of_a_profile_is_not_a_measured_step(summary, profile):
+    def run_on(device, **options):
+        return summary(scenario({'workers': 8}, model='resnet50', device=device, **options))
+
+    flat, predicted = run_on({'profile': profile}), run_on('A100')
+    assert flat['step_range']['high'] > predicted['step_range']['seconds']
+    assert 'one speed for all models' in ' '.join(flat['margins'])
+    measured = {'profile': profile, 'samples_per_second': 1000}
+    assert width(run_on(measured)) < 1.2
+    compressed = run_on(measured, training={'ddp': {'compression': ['powersgd']}})
+    assert 'time of compression can be wrong' in ' '.join(compressed['margins'])
 
 
 def test_waiting_for_stragglers_is_not_communication(summary):
