@@ -82,7 +82,7 @@ def test_no_promise_and_no_test_of_a_mutant_is_deferred():
 @pytest.mark.parametrize('name', ['in_full.txt', 'deferred.txt'])
 def test_every_listed_path_exists(name):
     def exists(path):
-        file, *names = path.split('::')
+        file, *names = path.partition('[')[0].split('::')
         return (ROOT / file).exists() and all(name in (ROOT / file).read_text() for name in names)
 
     assert [path for path in read_list(name) if not exists(path)] == []
