@@ -15,7 +15,7 @@ from analysis.metrics import AXES, curve
 from analysis.reading.load import Run
 from analysis.report.figures.panels import FULL, Figure, Mark, Panel, sample
 from analysis.report.phrases import bold, message, say, shortlist
-from analysis.report.study import Study
+from analysis.report.study import Study, has_stalled
 from analysis.report.tables.results import Cell, Row, Table
 from analysis.wording.text import kind_of, quantity
 from simulator.diagnostics.errors import as_sentence
@@ -46,6 +46,8 @@ def single_runs(study: Study) -> list[Group]:
 def partial_headline(runs: Sequence[Group]) -> list[Markup]:
     """Return the headline of a report in which no run has finished."""
     sentences = [say('No run has finished, so the results are partial and are not ranked.')]
+    if all(has_stalled(run.first) for run in runs):
+        sentences.insert(0, say('{} stalled.', 'Training' if len(runs) == 1 else 'Every run'))
     furthest = max(_last_round(run.first) for run in runs)
     if furthest:
         subject = 'The run' if len(runs) == 1 else f'The furthest of {len(runs)} runs'

@@ -62,7 +62,8 @@ ROBUSTNESS: Final = {
         meaning='mean of its curve over the rounds in which it is finite',
         basis='gradients',
         curve=Curve(
-            'variance-to-norm ratio E|G - E G|^2 / |E G|^2 of the honest vectors G', label='ratio'
+            'variance-to-norm ratio E|G - E G|^2 / |E G|^2 of the honest vectors G',
+            label='variance-to-norm ratio',
         ),
     ),
     'detection_precision': define_measure(

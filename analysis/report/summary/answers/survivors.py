@@ -16,7 +16,13 @@ from analysis.report.summary.answers.failures import Failures
 from analysis.report.summary.answers.learning import AT_CHANCE, Learning, finished
 from analysis.report.summary.answers.sweep import target_range
 from analysis.report.summary.answers.winners import doubt_on_lead
-from analysis.report.summary.outcomes import Comparison, has_no_mean, subject, summary_mean
+from analysis.report.summary.outcomes import (
+    Comparison,
+    has_no_mean,
+    shared_condition,
+    subject,
+    summary_mean,
+)
 from analysis.report.summary.sentence import (
     EMPTY,
     Phrase,
@@ -41,10 +47,15 @@ class Survivors:
         """State the failures, and then the other results."""
         study, failures = self._study, self._failures
         failed = [failures.cells[cell].first for cell in failures.by_cell]
-        others = [g for g in study.compared or study.design.groups if g.first not in failed]
+        lost = {run for cell in failures.by_cell for run in failures.cells[cell].runs}
+        others = [g for g in study.compared or study.design.groups if g.first not in lost]
         places = [place for place in failures.places if self._under(place)]
+        # If the same variants failed under all conditions, none of them stands out.
+        is_uniform = len({(*failures.failed(place),) for place in failures.places}) == 1
+        if is_uniform and others and not study.compared:
+            rest = self._rank(others)
         # The study's own design lacks the runs that stalled, so it cannot name their conditions.
-        if places and (study.stalled or any(map(failures.failed, places))):
+        elif places and (study.stalled or any(map(failures.failed, places))):
             hardest = max(places, key=lambda place: (len(failures.failed(place)), place))
             rest = self._compare(hardest)
         elif others or not any(map(study.criterion.arrived, study.groups)):
@@ -98,10 +109,12 @@ class Survivors:
             return Answer(result, quoted=groups)
         is_only_place = {at for _, at in failures.by_cell} == {place}
         where = 'there' if is_only_place else failures.where([place])
-        is_ranked = metric is study.sentence_criterion and not study.stalled
-        doubt = doubt_on_lead(study, place) if is_ranked and groups[1:] else EMPTY
-        answer = Answer(compose('{}, {}', where, result), quoted=groups, doubt=doubt)
-        return answer.with_additions(target_range(study)) if is_ranked else answer
+        answer = Answer(compose('{}, {}', where, result), quoted=groups)
+        if metric is not study.sentence_criterion:
+            return answer
+        if groups[1:]:
+            answer = answer._replace(doubt=doubt_on_lead(study, shared_condition(study, groups)))
+        return answer if study.stalled else answer.with_additions(target_range(study))
 
     def _ranking(self, survivors: Mapping[int, Group]) -> Answer | None:
         """Compare the survivors under a single condition, unless a failed variant ranks first."""

@@ -88,3 +88,11 @@ def test_other_formats_show_partial_curves_too(tmp_path, folders, form):
     answer, _, out = report(tmp_path / 'long', form)
     assert 'partial' in answer['headline']
     assert form == 'pdf' or 'Partial curves' in out.read_text()
+
+
+def test_a_study_in_which_every_run_stalls_says_so_first(tmp_path):
+    crash = {'faults': [{'device_down': {'devices': [0], 'at': '1 us'}}]}
+    scenario = SCENARIO | {'cluster': SCENARIO['cluster'] | crash}
+    with pytest.raises(bosphorus.BosphorusError, match='stalled'):
+        bosphorus.run(scenario, out=tmp_path, progress=False)
+    assert report(tmp_path / 'long')[0]['headline'].startswith('Every run stalled. ')

@@ -69,8 +69,10 @@ def test_a_variant_that_diverges_does_not_retain_its_accuracy(make_study):
     results = {('mean', count): [None] * 5 for count in (0, 1, 2)}
     results |= {('median', 0): STEADY, ('median', 1): STEADY, ('median', 2): PARTLY}
     study = make_study(results, by='final_accuracy', vary=COUNT, compare={'baseline': 0})
-    assert text_of(study).startswith('Mean diverged at every number of Byzantine nodes. At 2')
-    assert text_of(study).endswith('Median diverged in 2 of 5 seeds at 2 Byzantine nodes.')
+    assert text_of(study).startswith(
+        'Mean diverged at every number of Byzantine nodes. '
+        'Median diverged in 2 of 5 seeds at 2 Byzantine nodes.'
+    )
 
 
 def test_divergence_inside_a_sweep_is_mentioned(make_study):

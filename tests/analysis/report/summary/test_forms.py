@@ -142,6 +142,19 @@ def test_a_rival_is_given_if_it_denies_the_best_a_lead(make_study, rival, shown)
     assert re.findall(r's with (\w+)', text) == shown
 
 
+def test_the_best_mean_under_a_condition_is_given_although_it_is_no_lead(make_study):
+    means = {'a': (1, 5), 'b': (1.01, 5.1), 'c': (3, 6), 'lucky': (4, 4), 'worst': (8, 9)}
+    results = sweep((2, 8), **means) | {('lucky', 8): [1, 7, 2, 6, 4]}
+    text = text_of(make_study(results, vary=WORKERS))
+    assert re.findall(r's with (\w+)', text) == ['a', 'lucky', 'worst']
+
+
+def test_every_named_leader_gets_its_values(make_study):
+    times = {'a': (1, 3, 3), 'b': (4, 1, 4), 'c': (5, 5, 1), 'd': (6, 6, 6), 'worst': (9, 9, 9)}
+    text = text_of(make_study(sweep((2, 4, 8), **times), vary=WORKERS))
+    assert re.findall(r's with (\w+)', text) == ['a', 'b', 'c', 'worst']
+
+
 def test_three_conditions_of_a_lead_are_named(make_study):
     results = sweep(('a', 'b', 'c', 'd', 'e'), smart=(1, 2, 3, 4, 5), fifo=(2, 3, 4, 4, 5))
     text = text_of(make_study(results, vary=RULE))

@@ -191,6 +191,24 @@ def test_three_failures_each_get_their_condition(write):
     )
 
 
+@pytest.mark.parametrize('failure', VERBS)
+def test_a_variant_that_always_fails_hides_no_change_of_the_lead(write, failure):
+    lines = sweep(mean=[failure] * 3, krum=(0.9, 0.7, 0.6), median=(0.8, 0.8, 0.7))
+    assert text_of(write(lines)).startswith(
+        f'Mean {VERBS[failure]} at every number of Byzantine nodes. '
+        'Krum led at 0 Byzantine nodes, and median at 2 and 4. From 0 Byzantine nodes to 4, '
+    )
+
+
+def test_a_stall_does_not_remove_the_doubt_on_a_lead(make_study, tmp_path):
+    results = {(name, n): [0.8] for name in ('krum', 'median', 'mean') for n in (0, 2)}
+    for run in make_study(results | {('krum', 2): [0.9]}, by='final_accuracy', vary=ATTACKERS).runs:
+        if (run.variant, run.vary[ATTACKERS]) == ('mean', 2):
+            note(run.folder, status='failed', stalled=True, error='The simulation stalled.')
+    text = text_of(Study.of(load(tmp_path / 'runs')))
+    assert text.endswith('0.800 for median. Significance was not tested (needs 5 seeds).')
+
+
 def test_a_survivor_does_not_win_by_luck(make_study):
     results = {(name, n): seeds(0.8) for name in ('krum', 'median', 'mean') for n in (0, 2)}
     results |= {('mean', 2): [None] * 5, ('krum', 2): [0.9, 0.7, 0.85, 0.75, 0.85]}
