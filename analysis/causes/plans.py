@@ -84,4 +84,4 @@ def _critical_path(group: Group) -> Breakdown:
         part: fmean(placement.get(f'critical_{part}_seconds', 0.0) for placement in placements)
         for part in ('compute', 'transfer')
     }
-    return Breakdown('the critical path', parts)
+    return Breakdown("the run's critical path", parts)

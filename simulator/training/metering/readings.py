@@ -7,6 +7,7 @@ from typing import Any, NamedTuple
 
 import networkx as nx
 
+from simulator.diagnostics.notices import plural
 from simulator.results.node_names import display_name, name_in_topology
 
 TIE = 0.999  # fraction of a maximum from which a value is printed with the same digits
@@ -30,7 +31,7 @@ def name_place(graph: nx.Graph[int], *nodes: int, ties: int = 0) -> str:
     >>> graph = nx.Graph()
     >>> graph.add_nodes_from([(0, {'role': 'worker'}), (1, {'kind': 'switch'})])
     >>> name_place(graph, 0, 1, ties=3), name_place(graph, -1)
-    ('worker 0 → switch 1 and 3 more', '')
+    ('worker 0 → switch 1, tied with 3 others', '')
     """
     names = []
     for node in nodes:
@@ -38,7 +39,7 @@ def name_place(graph: nx.Graph[int], *nodes: int, ties: int = 0) -> str:
             attributes = graph.nodes[node]
             role = attributes.get('role') or attributes.get('kind', 'host')
             names.append(display_name(node, role, name_in_topology(attributes)))
-    return ' → '.join(names) + (f' and {ties:,} more' if ties else '')
+    return ' → '.join(names) + (f', tied with {plural(ties, "other")}' if ties else '')
 
 
 def summarize_readings(readings: Readings, custom: Container[str]) -> dict[str, Any]:

@@ -130,7 +130,7 @@ def summed_in_numpy(node):
 def test_a_lead_with_an_unmeasured_step_size_gets_a_caveat(tmp_path):
     variants = {'mean': {'training': 'all_reduce'}, 'sum': {'training': summed_in_numpy}}
     text = headline(tmp_path, variants=variants, stop={'rounds': 100, 'accuracy': 0.7})
-    assert 'The step size of sum could not be measured' in text
+    assert 'The effective step size of sum could not be measured' in text
 
 
 def test_an_unmeasured_algorithm_is_comparable_with_itself(tmp_path):

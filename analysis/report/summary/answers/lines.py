@@ -81,9 +81,16 @@ class Line:
         }
         for role, select in (('minimum', min), ('maximum', max)):
             extreme = select(self.groups, key=criterion.mean)
-            if not any(criterion.look_equal(extreme, end) for end in span):
+            if all(self._stands_out(extreme, end) for end in span):
                 roles[extreme] = role
         return roles
+
+    def _stands_out(self, extreme: Group, end: Group) -> bool:
+        """Return whether to give an extreme. Beside other lines, noise would only crowd them."""
+        if self.criterion.look_equal(extreme, end):
+            return False
+        test = self.criterion.test(extreme, end)
+        return not self.design.variants[1:] or test.significant or test.too_few_seeds
 
     @property
     def is_flat(self) -> bool:

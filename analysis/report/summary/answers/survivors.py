@@ -86,8 +86,9 @@ class Survivors:
         failed = self._failures.failed(place)
         groups = {v: finished(g) for v, g in self._failures.under(place).items() if v not in failed}
         groups = {variant: group for variant, group in groups.items() if group.runs}
-        if {failure.verb for failure in failed.values()} == {AT_CHANCE}:
-            groups = {v: g for v, g in groups.items() if self._learning.has_learned(g)}
+        is_at_chance = {failure.verb for failure in failed.values()} == {AT_CHANCE}
+        if is_at_chance and not any(map(self._learning.has_learned, groups.values())):
+            return {}  # a result just above chance is no contrast to one at chance
         variants = {group: variant for variant, group in groups.items()}
         ranked = self._metric([*variants]).ranked(variants) if groups else []
         return {variants[group]: group for group in ranked}

@@ -155,10 +155,19 @@ def test_every_named_leader_gets_its_values(make_study):
     assert re.findall(r's with (\w+)', text) == ['a', 'b', 'c', 'worst']
 
 
+@pytest.mark.parametrize(
+    ('middle', 'is_given'),
+    [([0.5, 1.2, 0.9, 1.1, 0.8], False), ([0.5, 0.51, 0.52, 0.53, 0.54], True)],
+)
+def test_beside_a_rival_only_a_significant_minimum_is_given(make_study, middle, is_given):
+    results = sweep((2, 4, 8), ring=(1, 1, 2), tree=(3, 4, 5)) | {('ring', 4): middle}
+    assert ('minimum' in text_of(make_study(results, vary=WORKERS))) == is_given
+
+
 def test_three_conditions_of_a_lead_are_named(make_study):
     results = sweep(('a', 'b', 'c', 'd', 'e'), smart=(1, 2, 3, 4, 5), fifo=(2, 3, 4, 4, 5))
     text = text_of(make_study(results, vary=RULE))
-    assert text.startswith('Smart led clearly only with a, b and c.')
+    assert text.startswith('Smart led with a, b and c; there was no clear winner with d and e.')
 
 
 def test_a_tie_of_four_names_its_variants(make_study):
@@ -230,6 +239,21 @@ def test_traffic_gets_a_verdict_or_the_reason_why_the_seed_matters(run, training
     )
     assert ('not tested' in results.headline) == is_sampled
     assert ('which clients are sampled' in ' '.join(repr(results).split())) == is_sampled
+
+
+@pytest.mark.parametrize(('small_lr', 'large_lr'), [(0.5, 0.01), (0.01, 0.5)])
+def test_only_a_leader_with_larger_rounds_gets_their_caveat(run, small_lr, large_lr):
+    def variant(batch_size, lr):
+        return {'learning': {'batch_size': batch_size, 'optimizer': {'sgd': {'lr': lr}}}}
+
+    results = run(
+        stop={'rounds': 20},
+        evaluate={'every': '1 round'},
+        cluster=FEDERATED['cluster'] | {'device': {'speed': '100 Mflop/s'}},
+        training='parameter_server',
+        variants={'small': variant(16, small_lr), 'large': variant(64, large_lr)},
+    )
+    assert ('samples per round' in ' '.join(repr(results).split())) == (large_lr > small_lr)
 
 
 def test_a_single_total_is_not_compared_with_its_value_before_training(run):

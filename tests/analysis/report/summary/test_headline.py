@@ -107,7 +107,7 @@ def test_a_sweep_has_no_winner_where_a_run_was_stopped_early(make_study):
     results = sweep((2, 4), ring=(None, 0.1), tree=(1, 0.2))
     study = make_study(results, vary=WORKERS, stopped=0.5)
     assert claims(study) == {('ring', 'tree')}
-    assert 'Ring led clearly only at 4' in text_of(study)
+    assert 'Ring led at 4 workers; there was no clear winner at 2' in text_of(study)
     assert 'missed the target at 2 workers' in text_of(study)
 
 
@@ -183,7 +183,7 @@ def test_a_sweep_shows_its_ties_without_unfolding(make_study, baseline):
     results |= {('tree', count): times(1.1, LUCK) for count in (2, 8)}
     study = make_study(results, vary=WORKERS, compare={'by': 'time_to_target', **baseline})
     assert text_of(study).startswith(
-        'No single variant is significantly ahead at either number of workers. At 2 and 8 workers'
+        'No variant is significantly ahead of all others at either number of workers. At 2 and 8'
     )
     details = {row.name: [cell.detail for cell in row.cells] for row in brief(study).table.rows}
     assert details == {'ring': ['', ''], 'star': ['', ''], 'tree': ['tie', 'tie']}
@@ -206,7 +206,9 @@ def test_only_a_significant_change_of_sign_overtakes_the_baseline(make_study, la
 def test_a_sweep_names_each_winner_only_where_it_won(make_study):
     results = sweep((1, 2, 3, 4, 5), ring=(1, 1, 1, 2, 9), tree=(2, 2, 2, 2, 1))
     text = text_of(make_study(results, vary=WORKERS))
-    assert text.startswith('Ring led at 1 to 3 workers, and tree at 5.')
+    assert text.startswith(
+        'Ring led at 1 to 3 workers, and tree at 5; there was no clear winner at 4.'
+    )
 
 
 def test_each_categorical_condition_has_its_winner(make_study):
@@ -218,7 +220,7 @@ def test_each_categorical_condition_has_its_winner(make_study):
 @pytest.mark.parametrize(('tree', 'has_tie'), [(times(1.1, LUCK), True), (times(2), False)])
 def test_conditions_without_a_winner_are_mentioned(make_study, tree, has_tie):
     results = sweep((2, 8), ring=(1, 1), tree=(3, 1)) | {('tree', 8): tree}
-    assert ('led clearly only at 2' in text_of(make_study(results, vary=WORKERS))) == has_tie
+    assert ('no clear winner at 8' in text_of(make_study(results, vary=WORKERS))) == has_tie
 
 
 def test_a_lead_has_no_size_if_the_rival_missed_the_target(make_study):

@@ -146,7 +146,8 @@ def test_a_condition_under_which_all_variants_stall_is_named(write):
 def test_the_values_of_a_sweep_end_before_all_variants_fail(write, failure):
     assert text_of(write(sweep(krum=(0.9, 0.7, failure), median=(0.9, 0.8, failure)))) == (
         f'Every variant {VERBS[failure]} at 4 Byzantine nodes. '
-        'Median led clearly only at 2 Byzantine nodes. From 0 Byzantine nodes to 2, final accuracy '
+        'Median led at 2 Byzantine nodes; there was no clear winner at 0. '
+        'From 0 Byzantine nodes to 2, final accuracy '
         'fell from 0.900 to 0.800 with median and from 0.900 to 0.700 with krum.'
     )
 
@@ -207,6 +208,11 @@ def test_a_stall_does_not_remove_the_doubt_on_a_lead(make_study, tmp_path):
             note(run.folder, status='failed', stalled=True, error='The simulation stalled.')
     text = text_of(Study.of(load(tmp_path / 'runs')))
     assert text.endswith('0.800 for median. Significance was not tested (needs 5 seeds).')
+
+
+def test_a_variant_just_above_chance_keeps_its_value(write):
+    lines = sweep(mean=(0.9, 0.8, 'chance'), krum=(0.9, 'chance', 0.2), median=(0.9, 0.8, 0.7))
+    assert '0.700 for median and 0.200 for krum.' in text_of(write(lines))
 
 
 def test_a_survivor_does_not_win_by_luck(make_study):

@@ -26,7 +26,7 @@ def test_a_ring_on_two_racks_fills_their_uplink(simulate, sharing, transport):
     run = simulate({'cluster.sharing': sharing, 'cluster.transport': transport}, RACKS)
     summary, per_call = run.summary, 2 * 5 / 6 * 600e3
     assert summary['node_bytes_per_round'] == pytest.approx(per_call)
-    assert summary['places']['node_bytes_per_round'] == 'worker 0 and 5 more'
+    assert summary['places']['node_bytes_per_round'] == 'worker 0, tied with 5 others'
     capacity = 50e6 / 8 * summary['simulated_seconds']
     assert summary['link_utilization'] == pytest.approx(25 * per_call / capacity)
     assert summary['places']['link_utilization'] == 'switch 6 → switch 7'
