@@ -80,6 +80,11 @@ CAVEATS = """## Reading the answers
 Most studies train small models with fixed hyperparameters, so read [Studies](guides/studies.md)
 before you generalize a result. Values can differ slightly on another kind of processor.
 
+A variant *led* if it was significantly ahead of all others. A model *ended at chance* if it was
+hardly more accurate than always predicting the most frequent class. A variant's
+[step size](reference/reports.md#step-size) is its learning rate times the weight that its
+algorithm gives each gradient.
+
 ## Reading the figures
 
 Lines and cells are means over seeds. Shading around a line and error bars span the minimum to the
