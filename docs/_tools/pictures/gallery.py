@@ -83,7 +83,8 @@ before you generalize a result. Values can differ slightly on another kind of pr
 A variant *led* if it was significantly ahead of all others. A model *ended at chance* if it was
 hardly more accurate than always predicting the most frequent class. A variant's
 [step size](reference/reports.md#step-size) is its learning rate times the weight that its
-algorithm gives each gradient.
+algorithm gives each gradient. A comparison at equal time says "at most" or "at least", because that
+time can fall between two evaluations.
 
 ## Reading the figures
 

@@ -164,6 +164,12 @@ def test_beside_a_rival_only_a_significant_minimum_is_given(make_study, middle, 
     assert ('minimum' in text_of(make_study(results, vary=WORKERS))) == is_given
 
 
+def test_a_tie_for_the_lead_names_its_variants(make_study):
+    results = sweep((2, 8), ring=(1, 4), tree=(2, 4), star=(9, 9))
+    text = text_of(make_study(results, vary=WORKERS))
+    assert text.startswith('Ring led at 2 workers; ring and tree did equally well at 8.')
+
+
 def test_three_conditions_of_a_lead_are_named(make_study):
     results = sweep(('a', 'b', 'c', 'd', 'e'), smart=(1, 2, 3, 4, 5), fifo=(2, 3, 4, 4, 5))
     text = text_of(make_study(results, vary=RULE))

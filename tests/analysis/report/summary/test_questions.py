@@ -130,7 +130,7 @@ def test_a_compressor_that_changes_the_pattern_is_the_caveat(simulate, algorithm
         variants={'plain': {}, 'int8': {'training': {'all_reduce': {'compression': 'int8'}}}},
         compare=BY_ROUND,
     )
-    assert ('int8 use a different all-reduce' in text_of(study)) == has_caveat
+    assert ('int8 cannot be summed in transit' in text_of(study)) == has_caveat
 
 
 def test_bandwidth_that_does_not_shorten_a_round_does_not_limit_it(simulate):
