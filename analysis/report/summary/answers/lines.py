@@ -89,13 +89,19 @@ class Line:
         """Return whether to give an extreme. Beside other lines, noise would only crowd them."""
         if self.criterion.look_equal(extreme, end):
             return False
+        if not self.design.variants[1:] or self._has_equal_ends:  # or it would seem to be flat
+            return True
         test = self.criterion.test(extreme, end)
-        return not self.design.variants[1:] or test.significant or test.too_few_seeds
+        return test.significant or test.too_few_seeds
+
+    @property
+    def _has_equal_ends(self) -> bool:
+        return len({*map(self.criterion.format_mean, self.span)}) == 1
 
     @property
     def is_flat(self) -> bool:
         """Whether all results that the sentence gives look the same."""
-        return len({*map(self.criterion.format_mean, self.span)}) == 1 and not self.inner
+        return self._has_equal_ends and not self.inner
 
     @property
     def quoted(self) -> list[Group]:

@@ -42,35 +42,47 @@ class Survivors:
     def __init__(self, study: Study, failures: Failures, rank: Rank):
         self._study, self._failures, self._rank = study, failures, rank
         self._learning = Learning(study)
+        lost = {run for cell in failures.by_cell for run in failures.cells[cell].runs}
+        self._groups = [g for g in study.compared or study.design.groups if g.first not in lost]
 
     def answer(self) -> Answer:
         """State the failures, and then the other results."""
         study, failures = self._study, self._failures
-        failed = [failures.cells[cell].first for cell in failures.by_cell]
-        lost = {run for cell in failures.by_cell for run in failures.cells[cell].runs}
-        others = [g for g in study.compared or study.design.groups if g.first not in lost]
         places = [place for place in failures.places if self._under(place)]
-        # If the same variants failed under all conditions, none of them stands out.
-        is_uniform = len({(*failures.failed(place),) for place in failures.places}) == 1
-        if is_uniform and others and not study.compared:
-            rest = self._rank(others)
+        if places and self._is_ordinary_sweep():
+            rest = self._rank(self._groups)
+            rest = rest._replace(unstated=[*rest.unstated, *self._against(places[-1])])
         # The study's own design lacks the runs that stalled, so it cannot name their conditions.
         elif places and (study.stalled or any(map(failures.failed, places))):
-            hardest = max(places, key=lambda place: (len(failures.failed(place)), place))
-            rest = self._compare(hardest)
-        elif others or not any(map(study.criterion.arrived, study.groups)):
-            rest = self._rank(study.compared or others)
+            rest = self._compare(max(places, key=self._difficulty))
+        elif self._groups or not any(map(study.criterion.arrived, study.groups)):
+            rest = self._rank(study.compared or self._groups)
         else:  # no failure wins against another
             metric = study.sentence_criterion
             scored = [g for g in study.compared or study.groups if not has_no_mean(metric, g)]
             values = scored and _format_range(metric, scored)
             rest = Answer(compose('{} was {}', metric.subject, values) if scored else EMPTY)
+        failed = [failures.cells[cell].first for cell in failures.by_cell]
         return rest._replace(failure=failures.describe(), failed=[*rest.failed, *failed])
 
+    def _is_ordinary_sweep(self) -> bool:
+        """Return whether the same variants failed under all conditions, so that none stands out.
+
+        If all but one variant stalled, the study's own design no longer names that one.
+        """
+        study, failures = self._study, self._failures
+        is_uniform = len({(*failures.failed(place),) for place in failures.places}) == 1
+        return is_uniform and not study.compared and len(study.design.variants) > 1
+
+    def _difficulty(self, place: int) -> tuple[int, float]:
+        """Order conditions by their failures, and then as swept, or by the harm of the attack."""
+        failed = len(self._failures.failed(place))
+        if self._study.criterion.by != 'worst_accuracy':
+            return failed, place
+        return failed, -min(map(self._learning.score.score, self._under(place).values()))
+
     def _compare(self, place: int) -> Answer:
-        cells, survivors = self._failures.cells, self._under(place)
-        failed = [cells[variant, place] for variant in self._failures.failed(place)]
-        pairs = self._against(next(iter(survivors.values())), failed)
+        cells, survivors, pairs = self._failures.cells, self._under(place), self._against(place)
         named = pairs[0].groups if pairs else ()
         answer = self._ranking(survivors) or self._results(survivors, place)._replace(named=named)
         is_attack = bool(pairs) and bool(byzantine(pairs[0].behind.first))
@@ -114,7 +126,8 @@ class Survivors:
         if metric is not study.sentence_criterion:
             return answer
         if groups[1:]:
-            answer = answer._replace(doubt=doubt_on_lead(study, shared_condition(study, groups)))
+            doubt = doubt_on_lead(study, self._groups, shared_condition(study, groups))
+            answer = answer._replace(doubt=doubt)
         return answer if study.stalled else answer.with_additions(target_range(study))
 
     def _ranking(self, survivors: Mapping[int, Group]) -> Answer | None:
@@ -125,11 +138,12 @@ class Survivors:
             return None
         return self._rank(groups) if study.criterion.ranked(study.compared)[0] in groups else None
 
-    def _against(self, best: Group, failed: Sequence[Group]) -> list[Comparison]:
-        """Test a survivor against the failed groups, the worst first, to check their settings."""
+    def _against(self, place: int) -> list[Comparison]:
+        """Test the best survivor against each failure, the worst first, to check their settings."""
         if self._study.stalled:  # the groups do not belong to the study's own design
             return []
-        criterion = self._study.criterion
+        criterion, (best, *_) = self._study.criterion, self._under(place).values()
+        failed = [self._failures.cells[variant, place] for variant in self._failures.failed(place)]
         pairs = [
             Comparison(best, g, criterion.test(g, best)) for g in criterion.ranked(failed)[::-1]
         ]

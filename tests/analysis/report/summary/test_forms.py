@@ -164,6 +164,11 @@ def test_beside_a_rival_only_a_significant_minimum_is_given(make_study, middle, 
     assert ('minimum' in text_of(make_study(results, vary=WORKERS))) == is_given
 
 
+def test_equal_ends_do_not_hide_a_noisy_peak(make_study):
+    results = sweep((2, 4, 8), ring=(1, 1, 1), tree=(3, 4, 5)) | {('ring', 4): [1, 30, 1, 40, 1]}
+    assert 'with ring (maximum: 14.6 s at 4)' in text_of(make_study(results, vary=WORKERS))
+
+
 def test_a_tie_for_the_lead_names_its_variants(make_study):
     results = sweep((2, 8), ring=(1, 4), tree=(2, 4), star=(9, 9))
     text = text_of(make_study(results, vary=WORKERS))

@@ -201,6 +201,25 @@ def test_a_variant_that_always_fails_hides_no_change_of_the_lead(write, failure)
     )
 
 
+def test_the_remaining_seeds_of_a_failure_do_not_deny_a_lead(make_study):
+    results = sweep(
+        mean=[[None, None, None, 0.95, 0.95]] * 3, krum=[seeds(0.9)] * 3, median=[seeds(0.7)] * 3
+    )
+    text = text_of(make_study(results, by='final_accuracy', vary=ATTACKERS))
+    assert 'Krum led at every number of Byzantine nodes.' in text
+
+
+def test_the_only_variant_that_does_not_stall_keeps_its_name(write):
+    assert 'krum reached' in text_of(write(sweep(mean=['stall'] * 3, krum=(0.9, 0.8, 0.7))))
+
+
+def test_beside_a_stall_the_more_harmful_attack_is_quoted(write):
+    means = {('krum', 'alie'): 'stall', ('median', 'alie'): 0.6}
+    means |= {('krum', 'ipm'): 'stall', ('median', 'ipm'): 0.9}
+    study = write(means, vary='adversary.workers.attack', compare={'by': 'worst_accuracy'})
+    assert 'With the alie attack, median reached an accuracy of 0.600.' in text_of(study)
+
+
 def test_a_stall_does_not_remove_the_doubt_on_a_lead(make_study, tmp_path):
     results = {(name, n): [0.8] for name in ('krum', 'median', 'mean') for n in (0, 2)}
     for run in make_study(results | {('krum', 2): [0.9]}, by='final_accuracy', vary=ATTACKERS).runs:
