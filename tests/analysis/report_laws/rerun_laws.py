@@ -166,7 +166,10 @@ def winner_survives_an_irrelevant_change(screen, seed):
     is_survivor = bool(re.match('[^.]*(stalled|diverged|ended at chance)', twin.headline)) and (
         re.findall(NAME, twin.headline.partition('. ')[2])[:1] == allowed[:1]
     )
-    assert twin.winner in allowed or is_survivor, twin.text
+    # A total has no winner if only some runs stop at the target, and the hopeless one never does.
+    is_total = settings.stop == 'target' and screen.by in ('simulated_seconds', 'bytes_sent')
+    is_refused = is_total and 'Hopeless' in twin.runs and 'not comparable' in twin.headline
+    assert twin.winner in allowed or is_survivor or is_refused, twin.text
 
 
 def variants_that_compute_the_same_model_tie(screen, seed):
