@@ -78,15 +78,26 @@ def _files_with_older_settings(
 
     The older runs recorded neither their edit nor their overrides, so either can be the reason.
     """
-    stored: dict[str, set[str]] = defaultdict(set)
+    stored: dict[str, dict[str, Manifest]] = defaultdict(dict)
     for manifest in older:
         if not manifest.get('tuned'):
-            stored[_cell(manifest)].add(_configuration(manifest))
+            stored[_cell(manifest)][_configuration(manifest)] = _settings(manifest)
     for manifest in recorded if stored else ():
         edit = manifest['edit']
         is_plain = edit.get('overrides') == digest([]) and not manifest.get('tuned')
-        if is_plain and stored[_cell(manifest)] - {_configuration(manifest)}:
+        others = stored[_cell(manifest)].values()
+        if is_plain and not all(_are_same(old, _settings(manifest)) for old in others):
             yield str(edit.get('file'))
+
+
+def _are_same(old: Any, new: Any, *, is_in_list: bool = False) -> bool:
+    """Compare settings. A component in a list has all its options, also those added since *old*."""
+    if isinstance(old, list) and isinstance(new, list) and len(old) == len(new):
+        return all(_are_same(a, b, is_in_list=True) for a, b in zip(old, new, strict=True))
+    if not (isinstance(old, Mapping) and isinstance(new, Mapping)):
+        return bool(old == new) or (is_in_list and isinstance(new, Mapping) and [*new] == [old])
+    has_same_keys = old.keys() <= new.keys() if is_in_list else old.keys() == new.keys()
+    return has_same_keys and all(_are_same(old[k], new[k], is_in_list=is_in_list) for k in old)
 
 
 def digest(*parts: object) -> str:
@@ -101,8 +112,11 @@ def has_tuned_rate(manifest: Manifest) -> bool:
 
 def _configuration(manifest: Manifest) -> str:
     """Return a key that the seeds of one experiment share. They are current if one of them is."""
-    chosen = {**(manifest.get('chosen') or {}), 'seed': None, 'question': None}
-    return json.dumps([manifest['variant'], chosen], sort_keys=True)
+    return json.dumps([manifest['variant'], _settings(manifest)], sort_keys=True)
+
+
+def _settings(manifest: Manifest) -> Manifest:
+    return {**(manifest.get('chosen') or {}), 'seed': None, 'question': None}
 
 
 def _cell(manifest: Manifest) -> str:
