@@ -53,8 +53,8 @@ TRANSPORT_ERROR = (
     'by transport was chosen after the errors were known.'
 )
 UNMEASURED_REGIME = (
-    'Communication takes much of this step. Such runs were compared with real clusters only over '
-    f'TCP, where the error had a median of {NETWORK_BOUND_ERROR} %.'
+    'Communication takes much of this step. On the real clusters that served for no fitting, such '
+    f'runs all used TCP, and their error had a median of {NETWORK_BOUND_ERROR} %.'
 )
 RING_ON_TWO_MACHINES = (
     'On two machines, `auto` takes a tree, but most published runs took about as long as a ring; '
