@@ -49,9 +49,10 @@ class Survivors:
         """State the failures, and then the other results."""
         study, failures = self._study, self._failures
         places = [place for place in failures.places if self._under(place)]
-        if places and self._is_ordinary_sweep():
-            rest = self._rank(self._groups)
-            rest = rest._replace(unstated=[*rest.unstated, *self._against(places[-1])])
+        # If the same variants failed under all conditions, none of them stands out.
+        is_uniform = len({(*failures.failed(place),) for place in failures.places}) == 1
+        if places and is_uniform and not study.compared:
+            rest = self._sweep(places[-1])
         # The study's own design lacks the runs that stalled, so it cannot name their conditions.
         elif places and (study.stalled or any(map(failures.failed, places))):
             rest = self._compare(max(places, key=self._difficulty))
@@ -65,14 +66,14 @@ class Survivors:
         failed = [failures.cells[cell].first for cell in failures.by_cell]
         return rest._replace(failure=failures.describe(), failed=[*rest.failed, *failed])
 
-    def _is_ordinary_sweep(self) -> bool:
-        """Return whether the same variants failed under all conditions, so that none stands out.
-
-        If all but one variant stalled, the study's own design no longer names that one.
-        """
-        study, failures = self._study, self._failures
-        is_uniform = len({(*failures.failed(place),) for place in failures.places}) == 1
-        return is_uniform and not study.compared and len(study.design.variants) > 1
+    def _sweep(self, last_place: int) -> Answer:
+        """Give the ordinary answer of a sweep over the survivors."""
+        answer = self._rank(self._groups)
+        if answer.result and not self._study.design.variants[1:]:
+            # All other variants stalled, so the study's own design has no name for this one.
+            name = subject(self._failures.design, next(iter(self._under(last_place))))
+            answer = answer._replace(result=compose('with {}, {}', name, answer.result))
+        return answer._replace(unstated=[*answer.unstated, *self._against(last_place)])
 
     def _difficulty(self, place: int) -> tuple[int, float]:
         """Order conditions by their failures, and then as swept, or by the harm of the attack."""

@@ -32,11 +32,14 @@ def seeds(mean):
 
 @pytest.fixture
 def write(make_study, tmp_path):
-    """Return a study of accuracies by variant and condition, each a mean or a key of `VERBS`."""
+    """Return a study of accuracies by variant and condition: means, lists or keys of `VERBS`."""
 
     def study_of(means, vary=ATTACKERS, target=None, **options):
         special = {'stall': seeds(0.5), 'divergence': [None] * 5, 'chance': seeds(CHANCE + 0.01)}
-        figures = {cell: special.get(mean) or seeds(mean) for cell, mean in means.items()}
+        figures = {
+            cell: mean if isinstance(mean, list) else special.get(mean) or seeds(mean)
+            for cell, mean in means.items()
+        }
         for run in make_study(figures, by='final_accuracy', vary=vary, **options).runs:
             cell = (run.variant, run.vary[vary]) if vary in run.vary else run.variant
             note(run.folder, commonest=CHANCE)
@@ -209,8 +212,15 @@ def test_the_remaining_seeds_of_a_failure_do_not_deny_a_lead(make_study):
     assert 'Krum led at every number of Byzantine nodes.' in text
 
 
-def test_the_only_variant_that_does_not_stall_keeps_its_name(write):
-    assert 'krum reached' in text_of(write(sweep(mean=['stall'] * 3, krum=(0.9, 0.8, 0.7))))
+def test_the_only_variant_that_does_not_stall_keeps_its_name_and_its_sweep(write):
+    text = text_of(write(sweep(mean=['stall'] * 3, krum=(0.9, 0.8, 0.7))))
+    assert 'With krum, final accuracy fell from 0.900 at 0 Byzantine nodes to 0.700 at 4.' in text
+
+
+def test_a_lead_under_the_only_condition_without_stalls_keeps_its_doubt(write):
+    results = {('krum', 0): [0.9, 0.7, 0.85, 0.75, 0.85], ('median', 0): 0.8}
+    results |= {('krum', 2): 'stall', ('median', 2): 'stall'}
+    assert text_of(write(results)).endswith('The lead is not significant.')
 
 
 def test_beside_a_stall_the_more_harmful_attack_is_quoted(write):
