@@ -94,9 +94,13 @@ def _are_same(old: Any, new: Any, *, is_in_list: bool = False) -> bool:
     """Compare settings. A component in a list has all its options, also those added since *old*."""
     if isinstance(old, list) and isinstance(new, list) and len(old) == len(new):
         return all(_are_same(a, b, is_in_list=True) for a, b in zip(old, new, strict=True))
+    if is_in_list and isinstance(old, str) and isinstance(new, Mapping):
+        old = {old: {}}
     if not (isinstance(old, Mapping) and isinstance(new, Mapping)):
-        return bool(old == new) or (is_in_list and isinstance(new, Mapping) and [*new] == [old])
-    has_same_keys = old.keys() <= new.keys() if is_in_list else old.keys() == new.keys()
+        return bool(old == new)
+    # The options that were added since format 7 default to None or False.
+    unset = {key for key in new if is_in_list and (new[key] is None or new[key] is False)}
+    has_same_keys = new.keys() - unset <= old.keys() <= new.keys()
     return has_same_keys and all(_are_same(old[k], new[k], is_in_list=is_in_list) for k in old)
 
 

@@ -111,14 +111,15 @@ def test_only_an_edit_warns_of_runs_from_before_an_upgrade(
     assert bosphorus.load(study, scenario=file).folders == current
 
 
-@pytest.mark.parametrize('is_edited', [False, True])
-def test_an_added_option_of_a_listed_component_is_no_edit(tmp_path, is_edited):
+@pytest.mark.parametrize('edit', [{}, {'fraction': 0.2}, {'shared': True}], ids=str)
+def test_an_added_option_of_a_listed_component_is_no_edit_at_its_default(tmp_path, edit):
+    written = {'fraction': 0.1}
     scenario = {
         'name': 'study',
         'stop': {'rounds': 1},
         'cluster': {'topology': {'star': {'workers': 2}}},
         'learning': {'data': 'iris', 'model': 'linear', 'batch_size': 8, 'optimizer': 'sgd'},
-        'training': {'all_reduce': {'compression': [{'random_k': {'fraction': 0.1}}]}},
+        'training': {'all_reduce': {'exchange': 'gather', 'compression': [{'random_k': written}]}},
     }
     file = tmp_path / 'study.yaml'
     file.write_text(json.dumps(scenario))
@@ -126,12 +127,13 @@ def test_an_added_option_of_a_listed_component_is_no_edit(tmp_path, is_edited):
     manifest = json.loads((folder / 'manifest.json').read_text())
     options = manifest['chosen']['training']['all_reduce']['compression'][0]['random_k']
     del manifest['edit'], options['shared']  # as in 0.10.0
-    options['fraction'] *= 1 + is_edited
     (folder / 'manifest.json').write_text(json.dumps(manifest))
     mark_as_0_10_0(folder)
+    written |= edit
+    file.write_text(json.dumps(scenario))
     bosphorus.run(file, out=tmp_path, progress=False)
     _, messages = load_with_warnings(tmp_path / 'study')
-    assert any('other settings' in message for message in messages) == is_edited
+    assert any('other settings' in message for message in messages) == bool(edit)
 
 
 def test_an_override_after_an_upgrade_is_no_edit(releases, tmp_path):
