@@ -53,8 +53,9 @@ TRANSPORT_ERROR = (
     'by transport was chosen after the errors were known.'
 )
 UNMEASURED_REGIME = (
-    'Communication takes much of this step. On the real clusters that served for no fitting, such '
-    f'runs all used TCP, and their error had a median of {NETWORK_BOUND_ERROR} %.'
+    'Communication takes much of this step. On the real clusters that served for no fitting, all '
+    "runs whose measured step was over 1.5 times one GPU's used TCP, and their error had a median "
+    f'of {NETWORK_BOUND_ERROR} %.'
 )
 RING_ON_TWO_MACHINES = (
     'On two machines, `auto` takes a tree, but most published runs took about as long as a ring; '
