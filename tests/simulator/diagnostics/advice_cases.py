@@ -135,7 +135,7 @@ changed(
     server(compression=[{'top_k': {'k': 5}}]),
     check,
 )
-changed('rule_bypassed', server(aggregation={'cge': {'f': 1}}) | NORMALIZED, LINEAR, check)
+changed('rule_bypassed', server(aggregation='sign_majority') | NORMALIZED, LINEAR)
 changed(
     'ambiguous_key',
     {'cluster.link': {'loss': 0.01}},
