@@ -51,8 +51,15 @@ class Survivors:
         places = [place for place in failures.places if self._under(place)]
         # If the same variants failed under all conditions, none of them stands out.
         is_uniform = len({(*failures.failed(place),) for place in failures.places}) == 1
-        if places and is_uniform and not study.compared:
-            rest = self._sweep(places[-1])
+        finished_variants = {v for (v, _), group in failures.cells.items() if finished(group).runs}
+        is_swept = bool(places[1:]) and study.criterion.by != 'worst_accuracy'
+        if is_swept and is_uniform and len(finished_variants) == 1:
+            # All other variants stalled, so the study's own design has no name for this one.
+            name = subject(failures.design, *finished_variants)
+            rest = self._rank(study.compared or self._groups)._replace(only_variant=name)
+        elif places and is_uniform and not study.compared and study.design.variants[1:]:
+            rest = self._rank(self._groups)
+            rest = rest._replace(unstated=[*rest.unstated, *self._against(places[-1])])
         # The study's own design lacks the runs that stalled, so it cannot name their conditions.
         elif places and (study.stalled or any(map(failures.failed, places))):
             rest = self._compare(max(places, key=self._difficulty))
@@ -65,15 +72,6 @@ class Survivors:
             rest = Answer(compose('{} was {}', metric.subject, values) if scored else EMPTY)
         failed = [failures.cells[cell].first for cell in failures.by_cell]
         return rest._replace(failure=failures.describe(), failed=[*rest.failed, *failed])
-
-    def _sweep(self, last_place: int) -> Answer:
-        """Give the ordinary answer of a sweep over the survivors."""
-        answer = self._rank(self._groups)
-        if answer.result and not self._study.design.variants[1:]:
-            # All other variants stalled, so the study's own design has no name for this one.
-            name = subject(self._failures.design, next(iter(self._under(last_place))))
-            answer = answer._replace(result=compose('with {}, {}', name, answer.result))
-        return answer._replace(unstated=[*answer.unstated, *self._against(last_place)])
 
     def _difficulty(self, place: int) -> tuple[int, float]:
         """Order conditions by their failures, and then as swept, or by the harm of the attack."""

@@ -11,12 +11,14 @@ from itertools import product
 
 import pytest
 
+import bosphorus
 from analysis.reading.load import load
 from analysis.report.render.page import brief
 from analysis.report.study import Study
-from analysis.report.summary.headline import headline
+from analysis.report.summary.headline import headline, says_untested
 from simulator.recording.folder import note
 from tests.analysis.report.sentences import disagreements, text_of
+from tests.recorded_warnings import recorded_warnings
 
 SEED = os.environ.get('BOSPHORUS_TEST_SEED', '0')
 ATTACKERS = 'adversary.workers.count'
@@ -215,6 +217,51 @@ def test_the_remaining_seeds_of_a_failure_do_not_deny_a_lead(make_study):
 def test_the_only_variant_that_does_not_stall_keeps_its_name_and_its_sweep(write):
     text = text_of(write(sweep(mean=['stall'] * 3, krum=(0.9, 0.8, 0.7))))
     assert 'With krum, final accuracy fell from 0.900 at 0 Byzantine nodes to 0.700 at 4.' in text
+
+
+def test_the_only_variant_that_does_not_stall_is_quoted_under_each_named_condition(write):
+    means = {('mean', 'iid'): 'stall', ('krum', 'iid'): 0.9}
+    means |= {('mean', 'shards'): 'stall', ('krum', 'shards'): 0.7}
+    text = text_of(write(means, vary='learning.partition'))
+    assert 'With krum, final accuracy was 0.700 with shards and 0.900 with iid.' in text
+
+
+def run_beside_a_stall(folder, vary):
+    """Run a quorum, and a variant that waits for a worker that has crashed."""
+    scenario = {
+        'name': 'study',
+        'stop': {'rounds': 6},
+        'cluster': {
+            'topology': {'star': {'workers': 4, 'servers': 1}},
+            'faults': [{'churn': {'devices': 1, 'at': '0 s'}}],
+        },
+        'learning': {'data': 'digits', 'model': 'linear', 'batch_size': 4, 'optimizer': 'sgd'},
+        'training': {'parameter_server': {'sync': {'backup': {'wait_for': 3}}}},
+        'compare': {'by': 'final_accuracy'},
+        'variants': {'BSP': {'training': {'parameter_server': {'sync': 'bsp'}}}, 'quorum': {}},
+        'vary': {'learning.optimizer.sgd.lr': [0.5], **vary},
+    }
+    with recorded_warnings():
+        bosphorus.run(scenario, out=folder, progress=False)
+    return Study.of(load(folder / 'study'))
+
+
+@pytest.mark.slow
+def test_the_only_variant_that_does_not_stall_is_named_in_a_sweep_over_two_keys(tmp_path):
+    vary = {'learning.optimizer.sgd.lr': [0.3, 0.5], 'learning.batch_size': [8, 16]}
+    study = run_beside_a_stall(tmp_path, vary)
+    assert 'BSP stalled under all conditions. With quorum, no winner is named' in text_of(study)
+    assert says_untested(study)
+
+
+@pytest.mark.slow
+def test_a_swept_key_that_the_stalled_variant_lacks_gives_each_value_its_result(tmp_path):
+    key = 'training.parameter_server.sync.backup.wait_for'
+    study = run_beside_a_stall(tmp_path, {key: [2, 3]})
+    assert len(study.runs) == 2
+    for run in study.runs:
+        accuracy = run.summary['test_accuracy']
+        assert f'{accuracy:.3f} for quorum, wait for {run.vary[key]}' in text_of(study)
 
 
 def test_a_lead_under_the_only_condition_without_stalls_keeps_its_doubt(write):
