@@ -26,6 +26,7 @@ from analysis.report.summary.outcomes import (
 from analysis.report.summary.sentence import (
     EMPTY,
     Phrase,
+    as_name,
     compose,
     disambiguate,
     join_few,
@@ -51,14 +52,13 @@ class Survivors:
         places = [place for place in failures.places if self._under(place)]
         # If the same variants failed under all conditions, none of them stands out.
         is_uniform = len({(*failures.failed(place),) for place in failures.places}) == 1
-        finished_variants = {v for (v, _), group in failures.cells.items() if finished(group).runs}
-        is_swept = bool(places[1:]) and study.criterion.by != 'worst_accuracy'
-        if is_swept and is_uniform and len(finished_variants) == 1:
-            # All other variants stalled, so the study's own design has no name for this one.
-            name = subject(failures.design, *finished_variants)
+        name = self._only_variant()
+        if study.compared:  # without the stalled variants, named conditions become variants
+            is_sweep = bool(name and places[1:]) and study.criterion.by != 'worst_accuracy'
+        else:
+            is_sweep = bool(name or study.design.variants[1:])
+        if places and is_uniform and is_sweep:
             rest = self._rank(study.compared or self._groups)._replace(only_variant=name)
-        elif places and is_uniform and not study.compared and study.design.variants[1:]:
-            rest = self._rank(self._groups)
             rest = rest._replace(unstated=[*rest.unstated, *self._against(places[-1])])
         # The study's own design lacks the runs that stalled, so it cannot name their conditions.
         elif places and (study.stalled or any(map(failures.failed, places))):
@@ -72,6 +72,16 @@ class Survivors:
             rest = Answer(compose('{} was {}', metric.subject, values) if scored else EMPTY)
         failed = [failures.cells[cell].first for cell in failures.by_cell]
         return rest._replace(failure=failures.describe(), failed=[*rest.failed, *failed])
+
+    def _only_variant(self) -> Phrase:
+        """Name the only variant that did not stall, for which the study's design has no name."""
+        failures, names = self._failures, {run.variant for run in self._study.runs}
+        variants = {v for (v, _), group in failures.cells.items() if finished(group).runs}
+        if len(variants) == 1:
+            return subject(failures.design, *variants)
+        # A swept key that the stalled variants lack splits the scenario's variant into several.
+        failed = {failures.cells[cell].first.variant for cell in failures.by_cell}
+        return as_name(*names) if len(names) == 1 and names.isdisjoint(failed) else EMPTY
 
     def _difficulty(self, place: int) -> tuple[int, float]:
         """Order conditions by their failures, and then as swept, or by the harm of the attack."""

@@ -22,6 +22,7 @@ from tests.recorded_warnings import recorded_warnings
 
 SEED = os.environ.get('BOSPHORUS_TEST_SEED', '0')
 ATTACKERS = 'adversary.workers.count'
+WAIT_FOR = 'training.parameter_server.sync.backup.wait_for'
 COUNTS = (0, 2, 4)
 CHANCE = 0.1
 NOISE = (-0.002, -0.001, 0.0, 0.001, 0.002)
@@ -255,13 +256,22 @@ def test_the_only_variant_that_does_not_stall_is_named_in_a_sweep_over_two_keys(
 
 
 @pytest.mark.slow
-def test_a_swept_key_that_the_stalled_variant_lacks_gives_each_value_its_result(tmp_path):
-    key = 'training.parameter_server.sync.backup.wait_for'
-    study = run_beside_a_stall(tmp_path, {key: [2, 3]})
+def test_a_swept_key_that_the_stalled_variant_lacks_stays_a_sweep_of_the_other(tmp_path):
+    study = run_beside_a_stall(tmp_path, {WAIT_FOR: [2, 3]})
+    low, high = (run.summary['test_accuracy'] for run in study.runs)
+    assert text_of(study) == (
+        f'BSP stalled. With quorum, final accuracy went from {low:.3f} with wait_for = 2 '
+        f'to {high:.3f} at 3.'
+    )
+
+
+@pytest.mark.slow
+def test_a_variant_that_stalled_at_one_value_is_not_described_as_a_whole_sweep(tmp_path):
+    study = run_beside_a_stall(tmp_path, {WAIT_FOR: [2, 3, 4]})
     assert len(study.runs) == 2
     for run in study.runs:
         accuracy = run.summary['test_accuracy']
-        assert f'{accuracy:.3f} for quorum, wait for {run.vary[key]}' in text_of(study)
+        assert f'{accuracy:.3f} for quorum, wait for {run.vary[WAIT_FOR]}' in text_of(study)
 
 
 def test_a_lead_under_the_only_condition_without_stalls_keeps_its_doubt(write):
