@@ -227,7 +227,7 @@ def test_the_only_variant_that_does_not_stall_is_quoted_under_each_named_conditi
     assert 'With krum, final accuracy was 0.700 with shards and 0.900 with iid.' in text
 
 
-def run_beside_a_stall(folder, vary):
+def run_beside_a_stall(folder, vary, **sections):
     """Run a quorum, and a variant that waits for a worker that has crashed."""
     scenario = {
         'name': 'study',
@@ -241,6 +241,7 @@ def run_beside_a_stall(folder, vary):
         'compare': {'by': 'final_accuracy'},
         'variants': {'BSP': {'training': {'parameter_server': {'sync': 'bsp'}}}, 'quorum': {}},
         'vary': {'learning.optimizer.sgd.lr': [0.5], **vary},
+        **sections,
     }
     with recorded_warnings():
         bosphorus.run(scenario, out=folder, progress=False)
@@ -263,6 +264,13 @@ def test_a_swept_key_that_the_stalled_variant_lacks_stays_a_sweep_of_the_other(t
         f'BSP stalled. With quorum, final accuracy went from {low:.3f} with wait_for = 2 '
         f'to {high:.3f} at 3.'
     )
+
+
+@pytest.mark.slow
+def test_the_only_variant_that_does_not_stall_is_named_where_it_misses_the_target(tmp_path):
+    evaluate, compare = {'every': '2 rounds', 'target': 0.99}, {'by': 'time_to_target'}
+    study = run_beside_a_stall(tmp_path, {WAIT_FOR: [2, 3]}, evaluate=evaluate, compare=compare)
+    assert text_of(study).startswith('BSP stalled. With quorum, training never reached 99')
 
 
 @pytest.mark.slow
