@@ -1,5 +1,7 @@
 """Every algorithm with a schedule in epochs, against the same schedule in rounds."""
 
+from dataclasses import replace
+
 import numpy as np
 import pytest
 
@@ -15,12 +17,18 @@ UNEVEN = {
 }
 """Subjects whose rounds differ in their counted work, or whose first round is not as planned."""
 
+# A rejected peer's samples do not count, and on this problem a rounding error can reject a peer.
+EVEN_OPTIONS = {'gauntlet': {'guarded': False}}
+
 
 @pytest.mark.slow
 @pytest.mark.parametrize('name', SUBJECTS)
 def test_lengths_are_counted_as_in_the_summary(name, tmp_path):
+    subject = SUBJECTS[name]
+    subject = replace(subject, options={**subject.options, **EVEN_OPTIONS.get(name, {})})
+
     def run(warmup, length):
-        setup = set_up(SUBJECTS[name], [], ROUNDS)
+        setup = set_up(subject, [], ROUNDS)
         setup.gain *= 10  # a smaller learning rate, so that the run ends far from the optimum
         setup.learning['lr_schedule'] = {'cosine': {'warmup': warmup, 'rounds': length}}
         outcome = Lab(tmp_path).run(setup)
