@@ -52,13 +52,13 @@ class Survivors:
         places = [place for place in failures.places if self._under(place)]
         # If the same variants failed under all conditions, none of them stands out.
         is_uniform = len({(*failures.failed(place),) for place in failures.places}) == 1
-        name = self._only_variant()
+        only_variant = self._only_variant()
         if study.compared:  # without the stalled variants, named conditions become variants
-            is_sweep = bool(name and places[1:]) and study.criterion.by != 'worst_accuracy'
+            is_sweep = bool(only_variant and places[1:]) and study.criterion.by != 'worst_accuracy'
         else:
-            is_sweep = bool(name or study.design.variants[1:])
+            is_sweep = bool(only_variant or study.design.variants[1:])
         if places and is_uniform and is_sweep:
-            rest = self._rank(study.compared or self._groups)._replace(only_variant=name)
+            rest = self._rank(study.compared or self._groups)._replace(only_variant=only_variant)
             rest = rest._replace(unstated=[*rest.unstated, *self._against(places[-1])])
         # The study's own design lacks the runs that stalled, so it cannot name their conditions.
         elif places and (study.stalled or any(map(failures.failed, places))):
@@ -75,13 +75,14 @@ class Survivors:
 
     def _only_variant(self) -> Phrase:
         """Name the only variant that did not stall, for which the study's design has no name."""
-        failures, names = self._failures, {run.variant for run in self._study.runs}
+        failures = self._failures
         variants = {v for (v, _), group in failures.cells.items() if finished(group).runs}
         if len(variants) == 1:
             return subject(failures.design, *variants)
         # A swept key that the stalled variants lack splits the scenario's variant into several.
-        failed = {failures.cells[cell].first.variant for cell in failures.by_cell}
-        return as_name(*names) if len(names) == 1 and names.isdisjoint(failed) else EMPTY
+        names = {run.variant for run in self._study.runs}
+        failed_names = {failures.cells[cell].first.variant for cell in failures.by_cell}
+        return as_name(*names) if len(names) == 1 and names.isdisjoint(failed_names) else EMPTY
 
     def _difficulty(self, place: int) -> tuple[int, float]:
         """Order conditions by their failures, and then as swept, or by the harm of the attack."""
