@@ -16,7 +16,7 @@ from simulator.shipped import locate_scenario
 from tests.compatibility.conftest import FORMAT3_RELEASE, no_checks, parsed
 
 WITHOUT_SUCCESSOR = {'bottleneck': {'nearest neighbours', 'plain mixing, liars elsewhere'}}
-"""The variants of 5acbe13 whose experiment is no longer shipped, as docs/upgrading.md says."""
+"""The variants of 5acbe13 whose experiment is not shipped, as docs/corrections/0.5.0.md says."""
 
 
 def name_and_variants(file):
