@@ -21,6 +21,11 @@ GUIDES = {
     'straggler': 'parameter-servers',
     'latency between data centers': 'parallelism',
 }
+FIRST_HITS = {
+    'multi_krum': 'reference/components/aggregation.html',
+    'quickstart': 'index.html',
+    'getting started': 'index.html',
+}
 SEARCH = """
 // The theme's layout can cause this harmless notice, which `browse` would take for an error.
 addEventListener('error', (event) => {
@@ -62,7 +67,7 @@ def site(tmp_path_factory):
 @pytest.fixture(scope='module')
 def hits(site, browse):  # noqa: F811
     """The pages that the search box lists for each query, the best first."""
-    script = SEARCH.replace('QUERIES', json.dumps([*GUIDES, 'multi_krum']))
+    script = SEARCH.replace('QUERIES', json.dumps([*GUIDES, *FIRST_HITS]))
     home = (site / 'index.html').read_text('utf-8')
     page = site / 'searching.html'
     page.write_text(home.replace('</body>', f'<script>{script}</script></body>'), 'utf-8')
@@ -97,5 +102,6 @@ def test_a_query_finds_its_guide_among_the_first_three_hits(hits, query):
 
 
 @pytest.mark.browser
-def test_the_name_of_a_component_still_finds_its_reference_first(hits):
-    assert hits['multi_krum'][0] == 'reference/components/aggregation.html'
+@pytest.mark.parametrize('query', FIRST_HITS)
+def test_guides_do_not_hide_the_reference_or_the_home_page(hits, query):
+    assert hits[query][0] == FIRST_HITS[query]
