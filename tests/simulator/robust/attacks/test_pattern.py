@@ -3,6 +3,7 @@
 import numpy as np
 import pytest
 
+import bosphorus
 from simulator.robust.attacks.attack import Shard
 from simulator.robust.attacks.backdoors import dba
 from simulator.robust.attacks.poison import backdoor, backdoor_test_set, trigger_errors
@@ -104,3 +105,20 @@ def test_pixels_must_lie_in_an_image():
     assert 'rows from 0 to 5 and columns from 0 to 6, found [6, 0]' in error
     [error] = trigger_errors((42,), 10, pattern=[(0, 0)])
     assert '`pattern` requires images' in error
+
+
+@pytest.mark.parametrize('shape', [(8, 8), (1, 8, 8), (8, 8, 1), (32, 32, 3)])
+def test_an_image_from_python_gets_one_error_with_its_remedy(tmp_path, shape):
+    attack = {'backdoor': {'pattern': np.full(shape, np.nan)}}
+    scenario = {
+        'stop': {'rounds': 1},
+        'cluster': {'topology': {'star': {'workers': 4, 'servers': 1}}},
+        'learning': {'data': 'digits', 'model': 'linear', 'optimizer': 'sgd'},
+        'training': 'fedavg',
+        'adversary': {'workers': {'count': 1, 'attack': attack}},
+    }
+    with pytest.raises(bosphorus.ScenarioError) as raised:
+        bosphorus.run(scenario, out=tmp_path)
+    [problem] = raised.value.problems
+    assert f'found an array of shape {shape}' in problem.message
+    assert 'numpy.save' in problem.message
