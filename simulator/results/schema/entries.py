@@ -71,6 +71,17 @@ class Curve(NamedTuple):
     per_node: bool = False
 
 
+class Requirement(NamedTuple):
+    """A *key* of the summary that a metric needs, and what a run requires to have its value.
+
+    *if_absent* applies to a run without the key, and *if_null* to a run in which it is null.
+    """
+
+    key: str
+    if_absent: str
+    if_null: str = ''
+
+
 class Measure(NamedTuple):
     """The definition of a metric.
 
@@ -152,6 +163,8 @@ class Measure(NamedTuple):
         The unit that follows a value of the kind `number`.
     superlative : str
         Its best value as a noun phrase, if that is not `best` followed by the title.
+    requires : tuple of Requirement
+        The conditions under which a run has it. A report names the first that is not met.
     brief : str
         A shorter title for sentences.
     heading : str
@@ -208,6 +221,7 @@ class Measure(NamedTuple):
     in_samples: str = ''
     unit: Literal['', 'rounds', 'updates', 'samples/s'] = ''
     superlative: str = ''
+    requires: tuple[Requirement, ...] = ()
 
     @property
     def counts_bytes(self) -> bool:

@@ -273,3 +273,11 @@ def test_the_remedy_for_a_metrics_random_numbers_works(run):
         with recorded_warnings() as caught:
             run(evaluate={'also': [metric]})
         assert any('fork_rng' in str(warning.message) for warning in caught) == warns
+
+
+def test_a_users_metric_does_not_get_the_requirements_of_its_namesake(run, tmp_path):
+    def honest_kept(view):
+        return float('nan')
+
+    run(evaluate={'also': [honest_kept]}, compare={'by': 'honest_kept'})
+    assert 'honest update' not in ' '.join(repr(bosphorus.load(tmp_path)).split())
