@@ -384,6 +384,28 @@ def test_an_earlier_run_has_its_value_of_a_later_key(run, tmp_path, training, ke
 
 
 @pytest.mark.slow
+@pytest.mark.parametrize('key', ['compression.fraction', 'compression[0].fraction'])
+def test_a_later_value_of_an_option_in_a_list_extends_the_study(run, tmp_path, key):
+    run(training=TOP_K)
+    run(training=TOP_K, vary={f'training.{key}': [0.25]})
+    results = bosphorus.load(tmp_path)
+    assert [column for column in results.totals() if '.' in column] == [f'training.{key}']
+    assert 'top_k' not in repr(results)
+
+
+@pytest.mark.slow
+def test_a_sweep_inside_a_list_does_not_hide_another_change_of_that_list(run, tmp_path):
+    run(training=TOP_K)
+    without_feedback = {'all_reduce': {'compression': ['top_k']}}
+    run(training=without_feedback, vary={'training.compression.fraction': [0.1, 0.25]})
+    results = bosphorus.load(tmp_path)
+    compressions = results.totals()['training.all_reduce.compression']
+    assert ['error_feedback' in text for text in compressions].count(True) == 1
+    rows = [line.split('  ')[0] for line in repr(results).splitlines() if line.startswith('top_k')]
+    assert sorted(rows) == ['top_k', 'top_k + error_feedback']
+
+
+@pytest.mark.slow
 def test_the_table_names_an_inner_option_only_while_an_override_sets_it(run):
     krum = {'gossip': {'aggregation': {'krum': {'f': 1}}}}
     variants = algorithms('gossip', krum=krum)
