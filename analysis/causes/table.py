@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Sequence
+from math import fsum
 
 import pandas as pd
 
@@ -38,4 +39,9 @@ def _seconds_by_cause(run: Run) -> dict[str, float]:
     step, total = plans.break_down_step(alone), value_of('time_per_round', run)
     parts = {part: total * step.fraction(part) for part in step.parts}
     slow = parts.pop('slow_gpus', 0.0)
+    # Left-out workers lengthen the mean step. A round spends that time on the steps of the others.
+    if left_out := parts.pop('left_out', 0.0):
+        within = {part: parts[part] for part in parts.keys() - {'outside', 'disturbed'}}
+        factor = 1 + left_out / fsum(within.values())
+        parts |= {part: factor * seconds for part, seconds in within.items()}
     return parts | {'straggler': slow} if parts else {}

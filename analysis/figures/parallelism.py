@@ -29,7 +29,8 @@ STEP_PARTS: Final[Parts] = {
     'data': ('data-parallel communication', _RED),
     'context': ('context-parallel communication', INK),
     'expert': ('expert all-to-all', _BROWN),
-    'outside': ('inter-worker communication and faults', _PINK),
+    'left_out': ('workers left out of rounds', ACTIVITY_COLOURS['latency']),
+    'outside': ('inter-worker synchronization and faults', _PINK),
 }
 TRAFFIC_PARTS: Final[Parts] = {
     name: STEP_PARTS[name] for name in ('tensor', 'pipeline', 'data', 'context', 'expert')

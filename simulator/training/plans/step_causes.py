@@ -9,6 +9,7 @@ from __future__ import annotations
 from array import array
 from collections.abc import Callable, Sequence
 from dataclasses import replace
+from math import isclose
 from typing import TYPE_CHECKING, Any, NamedTuple
 
 import numpy as np
@@ -40,6 +41,18 @@ class Degradation(NamedTuple):
 
     gpus: Step
     gpus_and_links: StepResult
+
+
+class Awaited(NamedTuple):
+    """What a run waits for per step: a worker's steps, and the seconds that it loses in them.
+
+    The run's step is one step of every worker. If only half of them train at a time, it takes two
+    *steps* in sequence. *links* has the parts of a `Breakdown`.
+    """
+
+    steps: float
+    slow_gpus: float
+    links: Floats
 
 
 class StepCauses:
@@ -137,31 +150,33 @@ def summarize_causes(
     workers: Sequence[StepCauses],
     fault_weights: Sequence[float],
     step_seconds: float,
-    combine: Callable[[Floats], Floats],
+    find_awaited: Callable[[Floats, Floats], Awaited],
 ) -> dict[str, Any]:
-    """Return the summary's `step_by_cause` and `slow_gpus`, or nothing if no time was lost.
+    """Return the summary's `step_by_cause` and `slow_gpus`, or nothing if they would repeat `step`.
 
-    *fault_weights* convert each worker's seconds under faults to seconds per step. *combine* turns
-    the workers' losses, with one row per worker, into the loss of the run's step.
+    *fault_weights* convert each worker's seconds under faults to seconds per step. *find_awaited*
+    gets the seconds per step that are lost to slow GPUs and to slowed links, with a row per worker.
     """
-    even = np.mean([worker.correction + worker.even.breakdown for worker in workers], axis=0)
     weighted = [*zip(workers, fault_weights, strict=True)]
     count = min(len(worker.excess) for worker in workers)
     losses = np.array([np.add(w.excess[:count], weight * w.gpu_faults) for w, weight in weighted])
-    slow = max(0.0, float(combine(losses).mean()))
     link_losses = np.array([weight * worker.link_faults for worker, weight in weighted])
-    totals = link_losses.sum(axis=1)
-    links = link_losses[totals.argmax()] * combine(totals) / (totals.max() or 1.0)
-    lost = slow + links.sum()
+    steps, slow, links = find_awaited(losses, link_losses)
     largest = losses.max(axis=0).mean()
-    is_healthy = largest + totals.max() <= ROUNDING * step_seconds
-    if is_healthy and not any(worker.correction.any() for worker in workers):
+    is_healthy = largest + link_losses.sum(axis=1).max() <= ROUNDING * step_seconds
+    if is_healthy and isclose(steps, 1) and not any(worker.correction.any() for worker in workers):
         return {}
+    even = np.mean([worker.correction + worker.even.breakdown for worker in workers], axis=0)
+    left_out = max(0.0, min((steps - 1) * even.sum(), step_seconds - even.sum()))
+    lost = slow + links.sum()
+    remaining = step_seconds - even.sum() - left_out
     # Communication between the workers may hide a part of the loss.
-    fraction = min(1.0, max(0.0, step_seconds - even.sum()) / lost) if lost > 0 else 0.0
+    fraction = min(1.0, max(0.0, remaining) / lost) if lost > 0 else 0.0
     names = workers[0].even.breakdown._fields
     parts = dict(zip(names, (even + fraction * links).clip(min=0).tolist(), strict=True))
     parts['slow_gpus'] = fraction * slow
+    if left_out > ROUNDING * step_seconds:
+        parts['left_out'] = float(left_out)
     outside = step_seconds - sum(parts.values())
     by_gpu = np.concatenate([worker.seconds_by_gpu(weight) for worker, weight in weighted])
     gpus = np.concatenate([worker.gpus for worker in workers])[by_gpu > MOST * largest]

@@ -14,20 +14,23 @@ from simulator.training.footprint.memory import Holding
 from simulator.training.plans.deployment import Floats
 from simulator.training.plans.margins import margin_notes, outside_fit, plan_verdict
 from simulator.training.plans.step import Breakdown
-from simulator.training.plans.step_causes import summarize_causes
+from simulator.training.plans.step_causes import Awaited, summarize_causes
 from simulator.training.server.policies import ClockRule
 
 LEFT_BEHIND = 0.5  # of the median worker's steps, below which the others did not wait for a worker
 
 
 def plan_summary(
-    experiment: Experiment, fullest: Holding, policy: ClockRule | None = None
+    experiment: Experiment,
+    fullest: Holding,
+    policy: ClockRule | None = None,
+    deadline: float | None = None,
 ) -> dict[str, Any]:
     """Return a run's step time, throughput, MFU and memory usage.
 
     *fullest* is the memory requirement of the GPU with the highest usage. Only steps applied to the
     model are counted, up to the last finished round or to the end of an outage. *policy* is that of
-    the algorithm's servers, if it declares one.
+    the algorithm's servers, if it declares one, and *deadline* that of its federated rounds.
     """
     deployment, board, groups = experiment.deployment, experiment.scoreboard, experiment.groups
     assert deployment is not None  # noqa: S101 - callers have `parallelism`
@@ -66,7 +69,7 @@ def plan_summary(
         if cluster.crashable or cluster.checkpointing or groups[0].saw_outage:
             summary['goodput'] = _goodput(experiment, sum(parts))
         details['step'] = {**parts._asdict(), 'outside': outside * (outside > 1e-9 * step_seconds)}
-        details |= _step_causes(experiment, step_seconds, policy)
+        details |= _step_causes(experiment, step_seconds, policy, deadline)
     elif experiment.cluster.crashable:  # every step was lost
         summary['goodput'] = 0.0
     details['margins'] = margin_notes(deployment, plan, fullest.total, capacity)
@@ -74,7 +77,7 @@ def plan_summary(
 
 
 def _step_causes(
-    experiment: Experiment, step_seconds: float, policy: ClockRule | None
+    experiment: Experiment, step_seconds: float, policy: ClockRule | None, deadline: float | None
 ) -> dict[str, Any]:
     groups = [group for group in experiment.groups if group.steps]
     for group in groups:
@@ -83,24 +86,45 @@ def _step_causes(
     working = experiment.cluster.fabric.devices['busy'] / experiment.clock.now
     weights = [float(working[group.leader]) / group.steps for group in groups]
     steps = np.array([group.steps for group in groups])
-    combine = partial(_combine_losses, steps, policy, experiment.cluster.is_asynchronous)
-    return summarize_causes([group.causes for group in groups], weights, step_seconds, combine)
+    find_awaited = partial(_find_awaited, experiment, steps, policy, deadline)
+    return summarize_causes([group.causes for group in groups], weights, step_seconds, find_awaited)
+
+
+def _find_awaited(
+    experiment: Experiment,
+    steps: Integers,
+    policy: ClockRule | None,
+    deadline: float | None,
+    gpu_losses: Floats,
+    link_losses: Floats,
+) -> Awaited:
+    """Return what the run waits for: as its rounds measured it, or from the workers' losses."""
+    waits, workers = experiment.round_waits, len(experiment.groups)
+    assert waits is not None  # noqa: S101 - there are groups
+    is_asynchronous = experiment.cluster.is_asynchronous
+    time_limit = policy.timeout if policy else deadline
+    if not is_asynchronous and (waited := waits.per_step(experiment.scoreboard.steps, time_limit)):
+        return waited
+    in_sequence = workers / (waits.concurrency or workers)
+    combine = partial(_combine_losses, steps, policy, is_asynchronous)
+    totals = link_losses.sum(axis=1)
+    links = link_losses[totals.argmax()] * combine(totals) / (totals.max() or 1.0)
+    slow_gpus = max(0.0, float(combine(gpu_losses).mean()))
+    return Awaited(in_sequence, in_sequence * slow_gpus, in_sequence * links)
 
 
 def _combine_losses(
     steps: Integers, policy: ClockRule | None, is_asynchronous: bool, losses: Floats
 ) -> Floats:
-    """Return the seconds that the run loses per step, given each worker's in a row of *losses*."""
+    """Return the seconds lost per awaited step, given each worker's in a row of *losses*."""
     if policy is not None and policy.synchronous and policy.collects < len(steps):
-        # A round waits for the fastest k workers, and only their steps count.
-        awaited = np.sort(losses, axis=0)[policy.collects - 1]
-        return np.asarray(awaited * len(steps) / policy.collects)
+        return np.asarray(np.sort(losses, axis=0)[policy.collects - 1])  # the k-th fastest worker
     bounds_staleness = policy is not None and policy.may_proceed is not None
     slowest = losses.reshape(len(steps), -1).sum(axis=1).argmax()
     is_left_behind = steps[slowest] < LEFT_BEHIND * np.median(steps)
     if (is_asynchronous or is_left_behind) and not bounds_staleness:
         return np.asarray(np.average(losses, axis=0, weights=steps))
-    # A sampled client delays only the rounds in which it takes part.
+    # A worker that takes fewer steps than the others delays only its own.
     return np.asarray((losses.T * steps / steps.mean()).T.max(axis=0))
 
 

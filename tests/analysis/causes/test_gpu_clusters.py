@@ -168,9 +168,11 @@ def test_the_time_of_a_slow_gpu_is_what_a_plan_saves_without_it(tmp_path, slow):
     assert sum(widths) == pytest.approx(results.runs[0].summary['step_seconds'])
 
 
-def plans_with_server(folder, training, **per_step):
+def plans_with_server(folder, training, settings=(), **per_step):
     """Simulate four workers of two GPUs each, for which the server's link is the bottleneck."""
-    cluster = nodes(8, servers=1) | ({'stragglers': {'per_step': per_step}} if per_step else {})
+    cluster = nodes(8, servers=3 if training is HIERARCHY else 1) | dict(settings)
+    if per_step:
+        cluster['stragglers'] = {'per_step': per_step}
     plan = {'parallelism': {'data': 2, 'global_batch_size': 64}, 'stop': {'rounds': 12}}
     return simulate(folder, cluster, training=training, **PLAN | plan)
 
@@ -194,24 +196,86 @@ def test_a_slow_gpu_for_which_a_round_waits_counts_in_full(tmp_path, training, s
     assert seconds['straggler'] == pytest.approx(20, rel=0.01)
 
 
-def test_the_slow_gpu_of_a_sampled_client_costs_what_a_rerun_without_it_saves(tmp_path):
-    training = {'fedavg': {'local_steps': 2, 'clients_per_round': 2}}
-    slow, healthy = (
-        causes(plans_with_server(tmp_path / delay, training, delay=delay, nodes=0))
-        for delay in ('20 s', '1 ns')
-    )
-    saved = sum(slow.values()) - sum(healthy.values())
-    assert slow['straggler'] == pytest.approx(saved, rel=0.05)
+def fedavg(**options):
+    return {'fedavg': {'local_steps': 1, **options}}
+
+
+HIERARCHY = {'hierarchical_fedavg': {'local_steps': 1, 'edge_rounds': 1, 'clients_per_round': 1}}
+QUORUM = {'decoupled_diloco': {'inner_steps': 4, 'fragments': 2, 'quorum': 2}}
 
 
 @pytest.mark.parametrize(
     'training',
     [
-        {'parameter_server': {'sync': 'asp'}},
-        {'decoupled_diloco': {'inner_steps': 4, 'fragments': 2, 'quorum': 2}},
+        fedavg(clients_per_round=2),
+        fedavg(clients_per_round=2, over_selection=1.3),
+        fedavg(clients_per_round=2, over_selection=2.0),
+        fedavg(deadline='15 s'),
+        fedavg(deadline='15 s', min_clients=2),
+        HIERARCHY,
+        backup('drop'),
+        {'parameter_server': {'sync': {'bsp': {'timeout': '10 s'}}}},
     ],
 )
-def test_a_slow_gpu_without_a_barrier_costs_at_most_its_own_worker(tmp_path, training):
+@pytest.mark.parametrize(
+    'slow',
+    [
+        {'stragglers': {'per_step': {'delay': '20 s', 'nodes': 0}}},
+        {'stragglers': {'per_step': {'delay': '20 s', 'nodes': [0, 2, 4]}}},
+        {'stragglers': {'per_step': {'delay': {'exponential': {'mean': '10 s'}}}}},
+        {'faults': [{'slow_device': {'devices': [0, 2], 'factor': 18, 'at': '10 s'}}]},
+    ],
+)
+def test_slow_gpus_cost_what_a_rerun_saves_if_rounds_leave_out_workers(tmp_path, training, slow):
+    healthy = causes(plans_with_server(tmp_path, training))
+    seconds = causes(plans_with_server(tmp_path, training, slow))
+    saved = sum(seconds.values()) - sum(healthy.values())
+    # Slow workers also leave the server's link to the others, which saves some of its time.
+    assert 0.95 * saved <= seconds.get('straggler', 0) <= 1.05 * max(0, saved + healthy['outside'])
+
+
+@pytest.mark.parametrize(
+    'training',
+    [
+        fedavg(clients_per_round=2, over_selection=1.3),
+        fedavg(clients_per_round=2, over_selection=2.0),
+        {'all_reduce': {'wait_for': 3}},
+        backup('apply'),
+        QUORUM,
+    ],
+)
+def test_a_slow_gpu_for_which_no_round_waits_takes_no_time_of_a_round(tmp_path, training):
+    assert 'straggler' not in causes(plans_with_server(tmp_path, training, delay='20 s', nodes=0))
+
+
+def test_a_worker_that_is_left_out_costs_its_fraction_of_the_throughput(tmp_path):
+    results = plans_with_server(tmp_path, QUORUM, delay='20 s', nodes=0)
+    summary = results.runs[0].summary
+    left_out = summary['parallelism']['step_by_cause']['left_out']
+    assert left_out / summary['step_seconds'] == pytest.approx(1 / 4, abs=0.02)
+    assert 'for workers left out of rounds' in cause_sentence(study_of(results))
+
+
+@pytest.mark.parametrize(
+    'training',
+    [
+        fedavg(clients_per_round=1),
+        fedavg(clients_per_round=2, over_selection=2.0),
+        HIERARCHY,
+        {'fedbuff': {'local_steps': 1, 'concurrency': 2, 'buffer_size': 2}},
+        {'all_reduce': {'wait_for': 2}},
+        backup('drop'),
+        backup('cancel'),
+    ],
+)
+def test_a_round_computes_for_a_whole_step_although_some_workers_are_left_out(tmp_path, training):
+    everyone = causes(plans_with_server(tmp_path, 'parameter_server'))
+    seconds = causes(plans_with_server(tmp_path, training))
+    assert seconds['compute'] == pytest.approx(everyone['compute'], rel=0.01)
+
+
+def test_a_slow_gpu_without_a_barrier_costs_at_most_its_own_worker(tmp_path):
+    training = {'parameter_server': {'sync': 'asp'}}
     seconds = causes(plans_with_server(tmp_path, training, delay='20 s', nodes=0))
     # The margin is for the slow worker's last step, which the end of the run cuts off.
     assert 0 < seconds['straggler'] / sum(seconds.values()) < 1.25 / 4

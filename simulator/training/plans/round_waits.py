@@ -1,0 +1,141 @@
+"""Measure which steps of a plan's workers the rounds wait for.
+
+With sampling, backup workers or a deadline, each round waits for different workers, and for some
+never. Means over the workers therefore cannot show where the time of such a run goes.
+"""
+
+from __future__ import annotations
+
+from array import array
+from collections.abc import Sequence
+from dataclasses import dataclass
+from functools import partial
+from math import inf
+from operator import attrgetter
+from typing import TYPE_CHECKING
+
+import numpy as np
+
+from simulator.cluster.cluster import Cluster
+from simulator.training.plans.deployment import Floats
+from simulator.training.plans.group import GpuGroup
+from simulator.training.plans.step_causes import ROUNDING, Awaited
+from simulator.training.progress.monitors import Monitor
+
+if TYPE_CHECKING:
+    from simulator.training.runtime.execution.work import Work
+    from simulator.training.runtime.lazy.vectors import Contribution
+
+
+@dataclass(eq=False)
+class _Task:
+    """A sequence of steps of one worker.
+
+    *seconds* is its duration without faults, of which stragglers and slower devices add *excess*.
+    The faults are the worker's totals at its start, and its own once it has ended.
+    """
+
+    group: GpuGroup
+    start: float
+    seconds: float
+    steps: int
+    excess: float
+    gpu_faults: float
+    link_faults: Floats
+    end: float = inf
+
+
+class RoundWaits(Monitor):
+    """Follows each round back through the tasks of the workers whose results it has used.
+
+    Attributes
+    ----------
+    concurrency : int, optional
+        The number of workers that an asynchronous server keeps training.
+    """
+
+    def __init__(self, cluster: Cluster, groups: Sequence[GpuGroup]):
+        self._cluster, self._groups = cluster, groups
+        self._running: dict[GpuGroup, _Task] = {}
+        self._ended: list[_Task] = []  # in the current round
+        self._round_start = 0.0
+        self._selective_rounds = 0
+        self._steps = self._slow_gpus = 0.0
+        self._links: Floats = np.zeros(1)
+        # By round: its duration, and the time in which it may have waited for a late worker.
+        self._durations, self._overdue = array('d'), array('d')
+        self.concurrency: int | None = None
+
+    def start_task(self, group: GpuGroup, steps: int, seconds: float, work: Work) -> None:
+        """Record the *steps* that *group* was just charged. They end with *work*."""
+        group.record_faults()
+        causes, now = group.causes, self._cluster.clock.now
+        excess = steps * causes.excess[-1]
+        task = _Task(
+            group, now, seconds, steps, excess, causes.gpu_faults, causes.link_faults.copy()
+        )
+        self._running[group] = task
+        work.then(partial(self._end_task, task))
+
+    def after_scoring(self, contributions: Sequence[Contribution], /) -> None:
+        """Add the tasks that the round has waited for. An empty round counts toward the next."""
+        if not contributions:
+            return
+        used = {self._groups[contribution.worker] for contribution in contributions}
+        live = [group for group in self._groups if group.leader not in self._cluster.down]
+        left_out = [group for group in live if group not in used]
+        self._selective_rounds += bool(left_out)
+        now = self._cluster.clock.now
+        # The steps that crashed workers miss remain a cost of the failure.
+        weight = len(live) / len(self._groups)
+        working = self._add_path([task for task in self._ended if task.group in used], weight)
+        late = [task for task in (*self._ended, *self._running.values()) if task.group in left_out]
+        idle = now - self._round_start - working
+        self._durations.append(now - self._round_start)
+        self._overdue.append(weight * min(idle, max(map(_lost_to_slow_gpus, late), default=0.0)))
+        self._round_start, self._ended = now, []
+
+    def per_step(self, steps: float, time_limit: float | None) -> Awaited | None:
+        """Return the waits divided by the run's *steps*, if most rounds have left out a worker.
+
+        A round that lasts *time_limit* has waited for the late workers whenever no other computed.
+        """
+        if 2 * self._selective_rounds <= len(self._durations):
+            return None
+        has_expired = np.array(self._durations) >= (1 - ROUNDING) * (time_limit or inf)
+        slow_gpus = max(0.0, self._slow_gpus + np.array(self._overdue)[has_expired].sum())
+        return Awaited(self._steps / steps, slow_gpus / steps, self._links / steps)
+
+    def _end_task(self, task: _Task) -> None:
+        task.gpu_faults, task.link_faults = _faults_during(task)
+        task.end = self._cluster.clock.now
+        self._ended.append(task)
+        if self._running.get(task.group) is task:
+            del self._running[task.group]
+
+    def _add_path(self, tasks: list[_Task], weight: float) -> float:
+        """Add the last of *tasks*, the last before that one, and so on. Return their seconds."""
+        seconds, until = 0.0, inf
+        for task in sorted(tasks, key=attrgetter('end'), reverse=True):
+            if task.end > until or task.end <= self._round_start:
+                continue
+            until = task.start
+            within = task.end - max(task.start, self._round_start)
+            seconds += within
+            # A canceled task ends early, and one under a fault ends late.
+            fraction = weight * within / (max(task.seconds, task.end - task.start) or 1.0)
+            self._steps += fraction * task.steps
+            self._slow_gpus += fraction * _lost_to_slow_gpus(task)
+            self._links = self._links + fraction * task.link_faults
+        return seconds
+
+
+def _faults_during(task: _Task) -> tuple[float, Floats]:
+    """Return the seconds that a running task has lost to faults of its GPUs, and of its links."""
+    task.group.record_faults()
+    causes = task.group.causes
+    return causes.gpu_faults - task.gpu_faults, causes.link_faults - task.link_faults
+
+
+def _lost_to_slow_gpus(task: _Task) -> float:
+    return task.excess + (_faults_during(task)[0] if task.end == inf else task.gpu_faults)
