@@ -46,6 +46,8 @@ class Breakdown(NamedTuple):
 
     def noun(self, part: str) -> str:
         """Return the name of *part* in a sentence."""
+        if part == 'disturbed' and 'left_out' in self.parts:  # dropped steps lower the goodput too
+            return 'dropped steps, failures and checkpoints'
         return self.slow_gpus if part == 'slow_gpus' else NOUNS[part]
 
 

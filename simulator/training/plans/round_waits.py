@@ -23,6 +23,7 @@ from simulator.training.plans.step_causes import ROUNDING, Awaited
 from simulator.training.progress.monitors import Monitor
 
 if TYPE_CHECKING:
+    from simulator.training.runtime.execution.state import NodeState
     from simulator.training.runtime.execution.work import Work
     from simulator.training.runtime.lazy.vectors import Contribution
 
@@ -56,6 +57,7 @@ class RoundWaits(Monitor):
 
     def __init__(self, cluster: Cluster, groups: Sequence[GpuGroup]):
         self._cluster, self._groups = cluster, groups
+        self._group_of: dict[int, GpuGroup] = {}  # by `Contribution.worker`
         self._running: dict[GpuGroup, _Task] = {}
         self._ended: list[_Task] = []  # in the current round
         self._round_start = 0.0
@@ -66,8 +68,11 @@ class RoundWaits(Monitor):
         self._durations, self._overdue = array('d'), array('d')
         self.concurrency: int | None = None
 
-    def start_task(self, group: GpuGroup, steps: int, seconds: float, work: Work) -> None:
-        """Record the *steps* that *group* was just charged. They end with *work*."""
+    def start_task(
+        self, node: NodeState, group: GpuGroup, steps: int, seconds: float, work: Work
+    ) -> None:
+        """Record the *steps* that *group* was just charged for *node*. They end with *work*."""
+        self._group_of[node.data_owner] = group  # a server or a Sybil may share a worker's GPUs
         group.record_faults()
         causes, now = group.causes, self._cluster.clock.now
         excess = steps * causes.excess[-1]
@@ -79,9 +84,10 @@ class RoundWaits(Monitor):
 
     def after_scoring(self, contributions: Sequence[Contribution], /) -> None:
         """Add the tasks that the round has waited for. An empty round counts toward the next."""
-        if not contributions:
+        workers = {contribution.worker for contribution in contributions}
+        used = {self._group_of[worker] for worker in workers if worker in self._group_of}
+        if not used:
             return
-        used = {self._groups[contribution.worker] for contribution in contributions}
         live = [group for group in self._groups if group.leader not in self._cluster.down]
         left_out = [group for group in live if group not in used]
         self._selective_rounds += bool(left_out)
@@ -98,9 +104,10 @@ class RoundWaits(Monitor):
     def per_step(self, steps: float, time_limit: float | None) -> Awaited | None:
         """Return the waits divided by the run's *steps*, if most rounds have left out a worker.
 
-        A round that lasts *time_limit* has waited for the late workers whenever no other computed.
+        With a *time_limit*, one such round is enough, because the limit has cut a wait short. A
+        round that lasts that long has waited for the late workers whenever no other computed.
         """
-        if 2 * self._selective_rounds <= len(self._durations):
+        if self._selective_rounds <= (0 if time_limit else len(self._durations) / 2):
             return None
         has_expired = np.array(self._durations) >= (1 - ROUNDING) * (time_limit or inf)
         slow_gpus = max(0.0, self._slow_gpus + np.array(self._overdue)[has_expired].sum())

@@ -274,6 +274,30 @@ def test_a_round_computes_for_a_whole_step_although_some_workers_are_left_out(tm
     assert seconds['compute'] == pytest.approx(everyone['compute'], rel=0.01)
 
 
+def test_a_deadline_that_few_rounds_reach_limits_the_cost_of_a_slow_gpu(tmp_path):
+    fault = {'slow_device': {'devices': 0, 'factor': 100, 'at': '1 s', 'until': '15 s'}}
+    seconds = causes(plans_with_server(tmp_path, fedavg(deadline='5 s'), {'faults': [fault]}))
+    # Only the first of 12 rounds selects the slow worker, and ends at the deadline.
+    assert 0 < 12 * seconds['straggler'] <= 5 - seconds['compute']
+
+
+@pytest.mark.parametrize(('gpu', 'delay'), [(0, 4 * 20), (2, 0)])
+def test_centralized_training_waits_only_for_the_gpus_of_the_first_worker(tmp_path, gpu, delay):
+    cluster = nodes(8) | {'stragglers': {'per_step': {'delay': '20 s', 'nodes': gpu}}}
+    plan = PLAN | {'parallelism': {'data': 2, 'global_batch_size': 64}}
+    results = simulate(tmp_path, cluster, training={'centralized': {'local_steps': 1}}, **plan)
+    assert causes(results).get('straggler', 0) == pytest.approx(delay, rel=0.01)
+
+
+def test_the_steps_that_backup_workers_drop_are_not_called_failures(tmp_path):
+    plan = PLAN | {'parallelism': {'data': 2, 'global_batch_size': 64}}
+    checkpoint = {'every': '100 s', 'save': '1 ms'}
+    results = simulate(
+        tmp_path, nodes(8, servers=1), training=backup('drop'), checkpoint=checkpoint, **plan
+    )
+    assert 'for dropped steps' in cause_sentence(study_of(results))
+
+
 def test_a_slow_gpu_without_a_barrier_costs_at_most_its_own_worker(tmp_path):
     training = {'parameter_server': {'sync': 'asp'}}
     seconds = causes(plans_with_server(tmp_path, training, delay='20 s', nodes=0))
