@@ -121,6 +121,8 @@ class ClientResults(Monitor):
         }
 
     def _score_results(self) -> dict[str, Any]:
+        if self._board.timing_only:  # the scores would be those of the untrained placeholder
+            return {}
         honest = self._honest
         clients = self._tested
         kept = self._evaluations.kept()
