@@ -167,16 +167,15 @@ def summarize_causes(
     if is_healthy and isclose(steps, 1) and not any(worker.correction.any() for worker in workers):
         return {}
     even = np.mean([worker.correction + worker.even.breakdown for worker in workers], axis=0)
-    left_out = max(0.0, min((steps - 1) * even.sum(), step_seconds - even.sum()))
+    steps = max(1.0, min(steps, step_seconds / even.sum()))
     lost = slow + links.sum()
-    remaining = step_seconds - even.sum() - left_out
     # Communication between the workers may hide a part of the loss.
-    fraction = min(1.0, max(0.0, remaining) / lost) if lost > 0 else 0.0
-    names = workers[0].even.breakdown._fields
-    parts = dict(zip(names, (even + fraction * links).clip(min=0).tolist(), strict=True))
+    fraction = min(1.0, max(0.0, step_seconds - steps * even.sum()) / lost) if lost > 0 else 0.0
+    one_step = (even + fraction * links / steps).clip(min=0)
+    parts = dict(zip(workers[0].even.breakdown._fields, one_step.tolist(), strict=True))
     parts['slow_gpus'] = fraction * slow
-    if left_out > ROUNDING * step_seconds:
-        parts['left_out'] = float(left_out)
+    if steps > 1 + ROUNDING:
+        parts['left_out'] = float((steps - 1) * one_step.sum())
     outside = step_seconds - sum(parts.values())
     by_gpu = np.concatenate([worker.seconds_by_gpu(weight) for worker, weight in weighted])
     gpus = np.concatenate([worker.gpus for worker in workers])[by_gpu > MOST * largest]

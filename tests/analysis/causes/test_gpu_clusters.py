@@ -298,6 +298,22 @@ def test_the_steps_that_backup_workers_drop_are_not_called_failures(tmp_path):
     assert 'for dropped steps' in cause_sentence(study_of(results))
 
 
+def test_a_slowed_link_of_a_sampled_client_takes_nothing_from_computing(tmp_path):
+    training = fedavg(clients_per_round=1)
+    slow = {'faults': [{'slow_link': {'links': '*', 'factor': 200, 'at': '0 s'}}]}
+    healthy, seconds = (causes(plans_with_server(tmp_path, training, c)) for c in ({}, slow))
+    assert seconds['data'] > 0.1 * seconds['compute']
+    assert seconds['compute'] == pytest.approx(healthy['compute'], rel=0.01)
+
+
+@pytest.mark.parametrize('training', [fedavg(), {'ditto': {'local_steps': 1}}])
+def test_the_clients_of_a_plan_that_trains_nothing_have_no_scores_or_labels(tmp_path, training):
+    results = plans_with_server(tmp_path, training)
+    summary = results.runs[0].summary
+    assert summary['clients'] == 4
+    assert not [key for key in summary if key.startswith(('client_', 'worst_tenth'))]
+
+
 def test_a_slow_gpu_without_a_barrier_costs_at_most_its_own_worker(tmp_path):
     training = {'parameter_server': {'sync': 'asp'}}
     seconds = causes(plans_with_server(tmp_path, training, delay='20 s', nodes=0))
