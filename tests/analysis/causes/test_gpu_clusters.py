@@ -300,7 +300,7 @@ def test_the_steps_that_backup_workers_drop_are_not_called_failures(tmp_path):
 
 def test_a_slowed_link_of_a_sampled_client_takes_nothing_from_computing(tmp_path):
     training = fedavg(clients_per_round=1)
-    slow = {'faults': [{'slow_link': {'links': '*', 'factor': 200, 'at': '0 s'}}]}
+    slow = {'faults': [{'slow_link': {'links': '0..7-9', 'factor': 2000, 'at': '0 s'}}]}
     healthy, seconds = (causes(plans_with_server(tmp_path, training, c)) for c in ({}, slow))
     assert seconds['data'] > 0.1 * seconds['compute']
     assert seconds['compute'] == pytest.approx(healthy['compute'], rel=0.01)
