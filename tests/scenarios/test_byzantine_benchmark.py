@@ -113,9 +113,9 @@ def test_the_benchmark_produces_a_table_for_a_paper(report_of, plugin):
     report = report_of(COMMON + PAPER_TABLE, sets=['stop.rounds=20'], plugins=[plugin])
     assert [row.name for row in report.table.rows] == ['TrMean', 'NNM+TrMean', 'ours']
     assert report.table.head[:4] == [
-        f'{count}, gamma {gamma}'
+        f'{count}, {data}'
         for count in ('1 Byzantine node', '3 Byzantine nodes')
-        for gamma in (1.0, 0.0)
+        for data in ('IID data (gamma 1.0)', 'skewed data (gamma 0.0)')
     ]
     for (rule, condition), group in report.study.worst_case.design.cells.items():
         assert len(group.runs) == 6
@@ -152,9 +152,10 @@ def test_rules_are_compared_by_the_success_of_a_backdoor(report_of):
     assert 'Clean accuracy was' in report.headline[0]
     tables = {table.title: table for section in report.sections for table in section.tables}
     [krum] = tables['Detection'].rows
-    precision, recall = (cell.value.mean for cell in krum.cells)
+    precision, recall, honest_kept = (cell.value.mean for cell in krum.cells)
     assert recall > 0.9
     assert precision == pytest.approx(recall * 2 / 9)  # Krum rejects 9 of 10 updates
+    assert honest_kept == pytest.approx((1 - 2 * (1 - recall)) / 8)  # and keeps one
 
 
 def test_the_success_rate_needs_a_backdoor():
