@@ -30,7 +30,7 @@ if TYPE_CHECKING:
 
 @dataclass(eq=False)
 class _Task:
-    """A sequence of steps of one worker.
+    """A sequence of steps of one worker, or other work of its GPUs, which has no steps.
 
     *seconds* is its duration without faults, of which stragglers and slower devices add *excess*.
     The faults are the worker's totals at its start, and its own once it has ended.
@@ -58,7 +58,7 @@ class RoundWaits(Monitor):
     def __init__(self, cluster: Cluster, groups: Sequence[GpuGroup]):
         self._cluster, self._groups = cluster, groups
         self._group_of: dict[int, GpuGroup] = {}  # by `Contribution.worker`
-        self._running: dict[GpuGroup, _Task] = {}
+        self._queues: dict[GpuGroup, list[_Task]] = {group: [] for group in groups}
         self._ended: list[_Task] = []  # in the current round
         self._round_start = 0.0
         self._selective_rounds = 0
@@ -73,29 +73,32 @@ class RoundWaits(Monitor):
     ) -> None:
         """Record the *steps* that *group* was just charged for *node*. They end with *work*."""
         self._group_of[node.data_owner] = group  # a server or a Sybil may share a worker's GPUs
-        group.record_faults()
-        causes, now = group.causes, self._cluster.clock.now
-        excess = steps * causes.excess[-1]
-        task = _Task(
-            group, now, seconds, steps, excess, causes.gpu_faults, causes.link_faults.copy()
-        )
-        self._running[group] = task
+        excess = steps * group.causes.excess[-1] if steps else 0.0
+        task = _Task(group, self._cluster.clock.now, seconds, steps, excess, *_faults_of(group))
+        self._queues[group].append(task)
         work.then(partial(self._end_task, task))
 
     def after_scoring(self, contributions: Sequence[Contribution], /) -> None:
         """Add the tasks that the round has waited for. An empty round counts toward the next."""
         workers = {contribution.worker for contribution in contributions}
         used = {self._group_of[worker] for worker in workers if worker in self._group_of}
-        if not used:
-            return
+        if used:
+            self._end_round(used, [task for task in self._ended if task.group in used])
+
+    def fail_round(self) -> None:
+        """Add a round that got too few updates, and has therefore waited for every worker."""
+        self._end_round(set(), self._ended)
+
+    def _end_round(self, used: set[GpuGroup], awaited: list[_Task]) -> None:
         live = [group for group in self._groups if group.leader not in self._cluster.down]
         left_out = [group for group in live if group not in used]
         self._selective_rounds += bool(left_out)
         now = self._cluster.clock.now
         # The steps that crashed workers miss remain a cost of the failure.
         weight = len(live) / len(self._groups)
-        working = self._add_path([task for task in self._ended if task.group in used], weight)
-        late = [task for task in (*self._ended, *self._running.values()) if task.group in left_out]
+        working = self._add_path(awaited, weight)
+        late = [task for group in left_out for task in self._queues[group]]
+        late += [task for task in self._ended if used and task.group in left_out]
         idle = now - self._round_start - working
         self._durations.append(now - self._round_start)
         self._overdue.append(weight * min(idle, max(map(_lost_to_slow_gpus, late), default=0.0)))
@@ -117,8 +120,12 @@ class RoundWaits(Monitor):
         task.gpu_faults, task.link_faults = _faults_during(task)
         task.end = self._cluster.clock.now
         self._ended.append(task)
-        if self._running.get(task.group) is task:
-            del self._running[task.group]
+        queue = self._queues[task.group]
+        if task in queue:
+            del queue[: queue.index(task) + 1]  # a crash has discarded any earlier ones
+            for waiting in queue:
+                waiting.start = task.end
+                waiting.gpu_faults, waiting.link_faults = _faults_of(task.group)
 
     def _add_path(self, tasks: list[_Task], weight: float) -> float:
         """Add the last of *tasks*, the last before that one, and so on. Return their seconds."""
@@ -137,11 +144,15 @@ class RoundWaits(Monitor):
         return seconds
 
 
+def _faults_of(group: GpuGroup) -> tuple[float, Floats]:
+    """Return the seconds that a worker has lost to faults of its GPUs, and of its links."""
+    group.record_faults()
+    return group.causes.gpu_faults, group.causes.link_faults.copy()
+
+
 def _faults_during(task: _Task) -> tuple[float, Floats]:
-    """Return the seconds that a running task has lost to faults of its GPUs, and of its links."""
-    task.group.record_faults()
-    causes = task.group.causes
-    return causes.gpu_faults - task.gpu_faults, causes.link_faults - task.link_faults
+    gpus, links = _faults_of(task.group)
+    return gpus - task.gpu_faults, links - task.link_faults
 
 
 def _lost_to_slow_gpus(task: _Task) -> float:

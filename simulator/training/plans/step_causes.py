@@ -148,6 +148,7 @@ def _cost_of_links(slow: StepResult, fast: StepResult) -> Floats:
 
 def summarize_causes(
     workers: Sequence[StepCauses],
+    step_counts: Sequence[int],
     fault_weights: Sequence[float],
     step_seconds: float,
     find_awaited: Callable[[Floats, Floats], Awaited],
@@ -177,9 +178,23 @@ def summarize_causes(
     if steps > 1 + ROUNDING:
         parts['left_out'] = float((steps - 1) * one_step.sum())
     outside = step_seconds - sum(parts.values())
-    by_gpu = np.concatenate([worker.seconds_by_gpu(weight) for worker, weight in weighted])
-    gpus = np.concatenate([worker.gpus for worker in workers])[by_gpu > MOST * largest]
+    gpus = _list_slow_gpus(weighted, step_counts, largest) if slow else []
     return {
         'step_by_cause': {**parts, 'outside': outside * (outside > ROUNDING * step_seconds)},
-        'slow_gpus': gpus.tolist() if slow and len(gpus) <= MAX_LISTED else [],
+        'slow_gpus': gpus,
     }
+
+
+def _list_slow_gpus(
+    workers: Sequence[tuple[StepCauses, float]], step_counts: Sequence[int], largest: float
+) -> list[int]:
+    """Return the GPUs that cause most of the *largest* loss per step, if they are few."""
+    is_slow = [worker.seconds_by_gpu(weight) > MOST * largest for worker, weight in workers]
+    gpus = np.concatenate([worker.gpus for worker, _ in workers])[np.concatenate(is_slow)]
+    # Without a barrier, the worker with the longest steps takes the fewest. The others may then
+    # lose as much time in total.
+    losses = [np.mean(worker.excess) + weight * worker.gpu_faults for worker, weight in workers]
+    totals = np.multiply(losses, step_counts)
+    of_listed = totals[[mask.any() for mask in is_slow]].sum()
+    is_spread = np.ptp(step_counts) > 1 and of_listed < MOST * totals.sum()
+    return [] if is_spread or len(gpus) > MAX_LISTED else list(gpus.tolist())

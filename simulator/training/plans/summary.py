@@ -87,7 +87,8 @@ def _step_causes(
     weights = [float(working[group.leader]) / group.steps for group in groups]
     steps = np.array([group.steps for group in groups])
     find_awaited = partial(_find_awaited, experiment, steps, policy, deadline)
-    return summarize_causes([group.causes for group in groups], weights, step_seconds, find_awaited)
+    causes = [group.causes for group in groups]
+    return summarize_causes(causes, steps.tolist(), weights, step_seconds, find_awaited)
 
 
 def _find_awaited(

@@ -212,6 +212,7 @@ QUORUM = {'decoupled_diloco': {'inner_steps': 4, 'fragments': 2, 'quorum': 2}}
         fedavg(clients_per_round=2, over_selection=2.0),
         fedavg(deadline='15 s'),
         fedavg(deadline='15 s', min_clients=2),
+        fedavg(clients_per_round=3, secure_aggregation={}),
         HIERARCHY,
         backup('drop'),
         {'parameter_server': {'sync': {'bsp': {'timeout': '10 s'}}}},
@@ -279,6 +280,51 @@ def test_a_deadline_that_few_rounds_reach_limits_the_cost_of_a_slow_gpu(tmp_path
     seconds = causes(plans_with_server(tmp_path, fedavg(deadline='5 s'), {'faults': [fault]}))
     # Only the first of 12 rounds selects the slow worker, and ends at the deadline.
     assert 0 < 12 * seconds['straggler'] <= 5 - seconds['compute']
+
+
+@pytest.mark.parametrize('clients', [2, 4])
+@pytest.mark.parametrize(
+    'slow',
+    [
+        {'stragglers': {'per_step': {'delay': {'exponential': {'mean': '10 s'}}}}},
+        {'faults': [{'slow_device': {'devices': [0, 2], 'factor': 18, 'at': '10 s'}}]},
+    ],
+)
+def test_rounds_that_fail_because_of_slow_gpus_count_for_them(tmp_path, clients, slow):
+    training = fedavg(deadline='15 s', clients_per_round=clients, min_clients=clients)
+    healthy = causes(plans_with_server(tmp_path, training))
+    results = plans_with_server(tmp_path, training, slow)
+    seconds = causes(results)
+    saved = sum(seconds.values()) - sum(healthy.values())
+    assert results.runs[0].summary['failed_rounds'] > 0
+    assert 0.95 * saved <= seconds['straggler'] <= 1.05 * (saved + healthy['outside'])
+
+
+def test_sybils_on_one_slow_gpu_each_add_its_delay(tmp_path):
+    sections = {
+        'learning': PLAN['learning'] | {'data': 'digits', 'model': 'linear', 'optimizer': 'sgd'},
+        'parallelism': {'data': 2, 'global_batch_size': 64},
+        'training': fedavg(clients_per_round=3),
+        'adversary': {'workers': {'nodes': [0, 2], 'devices': 1, 'attack': 'sign_flip'}},
+        'stop': {'rounds': 12},
+    }
+    healthy, slow = (
+        simulate(tmp_path, nodes(8, servers=1) | settings, **sections).runs[0].summary
+        for settings in ({}, {'stragglers': {'per_step': {'delay': '20 s', 'nodes': 0}}})
+    )
+    saved = slow['step_seconds'] - healthy['step_seconds']
+    assert slow['parallelism']['step_by_cause']['slow_gpus'] == pytest.approx(saved, rel=0.05)
+
+
+@pytest.mark.parametrize(
+    ('per_step', 'listed'),
+    [({'delay': {'exponential': {'mean': '10 s'}}}, []), ({'delay': '20 s', 'nodes': 0}, [0])],
+)
+def test_an_asynchronous_plan_names_a_gpu_only_if_it_causes_most_of_the_loss(
+    tmp_path, per_step, listed
+):
+    results = plans_with_server(tmp_path, {'fedasync': {'local_steps': 1}}, **per_step)
+    assert results.runs[0].summary['parallelism']['slow_gpus'] == listed
 
 
 @pytest.mark.parametrize(('gpu', 'delay'), [(0, 4 * 20), (2, 0)])
