@@ -384,6 +384,14 @@ def test_an_earlier_run_has_its_value_of_a_later_key(run, tmp_path, training, ke
 
 
 @pytest.mark.slow
+@pytest.mark.parametrize('key', ['learning.optimizer.lr', 'learning.optimizer.learning_rate'])
+def test_an_earlier_run_of_another_component_has_its_value_of_a_later_key(run, tmp_path, key):
+    run(training='fedavg', learning=BASE['learning'] | {'optimizer': {'adam': {'lr': 0.5}}})
+    run(training='fedavg', learning=BASE['learning'] | {'optimizer': 'sgd'}, vary={key: [0.25]})
+    assert [*bosphorus.load(tmp_path).totals()[key]] == [0.5, 0.25]
+
+
+@pytest.mark.slow
 @pytest.mark.parametrize('key', ['compression.fraction', 'compression[0].fraction'])
 def test_a_later_value_of_an_option_in_a_list_extends_the_study(run, tmp_path, key):
     run(training=TOP_K)
