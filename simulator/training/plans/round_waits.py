@@ -7,7 +7,8 @@ never. Means over the workers therefore cannot show where the time of such a run
 from __future__ import annotations
 
 from array import array
-from collections.abc import Sequence
+from bisect import bisect
+from collections.abc import Iterator, Sequence
 from dataclasses import dataclass
 from functools import partial
 from math import inf
@@ -67,6 +68,7 @@ class RoundWaits(Monitor):
         # By round: its duration, and the time in which it may have waited for a late worker.
         self._durations, self._overdue = array('d'), array('d')
         self.concurrency: int | None = None
+        cluster.on_crash.append(self._discard_tasks)
 
     def start_task(
         self, node: NodeState, group: GpuGroup, steps: int, seconds: float, work: Work
@@ -122,15 +124,20 @@ class RoundWaits(Monitor):
         self._ended.append(task)
         queue = self._queues[task.group]
         if task in queue:
-            del queue[: queue.index(task) + 1]  # a crash has discarded any earlier ones
+            del queue[: queue.index(task) + 1]  # a rollback may have discarded earlier ones
             for waiting in queue:
                 waiting.start = task.end
                 waiting.gpu_faults, waiting.link_faults = _faults_of(task.group)
 
+    def _discard_tasks(self, device: int) -> None:
+        for group, queue in self._queues.items():
+            if group.leader == device:
+                queue.clear()
+
     def _add_path(self, tasks: list[_Task], weight: float) -> float:
         """Add the last of *tasks*, the last before that one, and so on. Return their seconds."""
         seconds, until = 0.0, inf
-        for task in sorted(tasks, key=attrgetter('end'), reverse=True):
+        for task in sorted(_without_overlapped(tasks), key=attrgetter('end'), reverse=True):
             if task.end > until or task.end <= self._round_start:
                 continue
             until = task.start
@@ -142,6 +149,14 @@ class RoundWaits(Monitor):
             self._slow_gpus += fraction * _lost_to_slow_gpus(task)
             self._links = self._links + fraction * task.link_faults
         return seconds
+
+
+def _without_overlapped(tasks: list[_Task]) -> Iterator[_Task]:
+    """Skip other work at full speed during which a step ends, because the round awaits the step."""
+    ends = sorted(task.end for task in tasks if task.steps)
+    for task in tasks:
+        if task.steps or task.gpu_faults or bisect(ends, task.start) == bisect(ends, task.end):
+            yield task
 
 
 def _faults_of(group: GpuGroup) -> tuple[float, Floats]:

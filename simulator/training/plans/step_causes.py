@@ -191,8 +191,8 @@ def _list_slow_gpus(
     """Return the GPUs that cause most of the *largest* loss per step, if they are few."""
     is_slow = [worker.seconds_by_gpu(weight) > MOST * largest for worker, weight in workers]
     gpus = np.concatenate([worker.gpus for worker, _ in workers])[np.concatenate(is_slow)]
-    # Without a barrier, the worker with the longest steps takes the fewest. The others may then
-    # lose as much time in total.
+    # If the workers take different numbers of steps, one with few long steps may lose less time in
+    # total than the others.
     losses = [np.mean(worker.excess) + weight * worker.gpu_faults for worker, weight in workers]
     totals = np.multiply(losses, step_counts)
     of_listed = totals[[mask.any() for mask in is_slow]].sum()

@@ -8,6 +8,7 @@ import pytest
 
 import bosphorus
 from analysis.report.summary.causes.cause import cause_sentence
+from bosphorus import plugin
 from simulator.diagnostics.errors import BosphorusError
 from tests.analysis.causes.gpu_clusters import PLAN, RESNET, benchmark, nodes, simulate, study_of
 
@@ -298,6 +299,27 @@ def test_rounds_that_fail_because_of_slow_gpus_count_for_them(tmp_path, clients,
     saved = sum(seconds.values()) - sum(healthy.values())
     assert results.runs[0].summary['failed_rounds'] > 0
     assert 0.95 * saved <= seconds['straggler'] <= 1.05 * (saved + healthy['outside'])
+
+
+def logging_worker(node):
+    while True:
+        task = yield node.receive('task')
+        node.send(task.source, 'gradient', gradient=(yield node.gradient(task.model)))
+        yield node.occupy(2.2, 'log')
+
+
+@plugin.algorithm(worker=logging_worker)
+def alternating_pairs(node):
+    for round_ in node.rounds():
+        for worker in node.workers[round_ % 2 :: 2]:
+            node.send(worker, 'task', model=node.model)
+        replies = [(yield node.receive('gradient')), (yield node.receive('gradient'))]
+        node.apply((yield node.aggregate(replies)))
+
+
+def test_work_after_a_reply_does_not_hide_the_slow_gpu_of_another_worker(tmp_path):
+    results = plans_with_server(tmp_path, alternating_pairs, delay='2 s', nodes=0)
+    assert causes(results)['straggler'] == pytest.approx(2 / 2, rel=0.01)  # every other round
 
 
 def test_sybils_on_one_slow_gpu_each_add_its_delay(tmp_path):
