@@ -54,13 +54,6 @@ def full_key(run: Run, key: str) -> str:
     return '.'.join(path)
 
 
-def without_component(run: Run, key: str) -> str:
-    """Return a full *key* without the name of the component that has its option."""
-    *section, option = key.split('.')
-    place = '.'.join(part for part in section if not part.isdecimal())
-    return '.'.join([*section[:-1], option]) if place in run.manifest.get('components', ()) else key
-
-
 def _needs_guesses(run: Run) -> bool:
     return 'components' not in run.manifest  # before format 11
 

@@ -392,6 +392,19 @@ def test_an_earlier_run_of_another_component_has_its_value_of_a_later_key(run, t
 
 
 @pytest.mark.slow
+@pytest.mark.parametrize(
+    ('earlier', 'key', 'value'), [('top_k', 'ratio', 0.5), ('random_k', 'top_k.fraction', 'none')]
+)
+def test_a_later_key_reaches_only_the_components_that_it_leaves_out(
+    run, tmp_path, earlier, key, value
+):
+    key = f'training.compression.{key}'
+    run(training={'fedavg': {'compression': {earlier: {'fraction': 0.5}}}})
+    run(training={'all_reduce': {'compression': 'top_k'}}, vary={key: [0.25]})
+    assert [*bosphorus.load(tmp_path).totals()[key]] == [value, 0.25]
+
+
+@pytest.mark.slow
 @pytest.mark.parametrize('key', ['compression.fraction', 'compression[0].fraction'])
 def test_a_later_value_of_an_option_in_a_list_extends_the_study(run, tmp_path, key):
     run(training=TOP_K)
