@@ -11,7 +11,7 @@ from analysis.figures.parallelism import STEP_PARTS, mean_parts
 from analysis.wording.text import join_items
 
 _LARGE: Final = 0.45  # of the gap between two plans, from which failures decide it
-_VISIBLE: Final = 0.05  # of a step, from which failures matter
+VISIBLE: Final = 0.05  # of the whole, from which a part matters and can be named
 _MAX_NAMED: Final = 3
 
 NOUNS: Final = {part: label for part, (label, _) in STEP_PARTS.items()} | {
@@ -71,7 +71,7 @@ def break_down(groups: Sequence[Group]) -> list[Breakdown]:
 def _failures_decide(steps: Sequence[Breakdown]) -> bool:
     """Return whether failures and checkpoints are visible in one plan, or set two apart."""
     if len(steps) == 1:
-        return steps[0].fraction('disturbed') >= _VISIBLE
+        return steps[0].fraction('disturbed') >= VISIBLE
     first, second = (step.parts.get('disturbed', 0.0) for step in steps)
     return abs(first - second) >= _LARGE * abs(steps[0].seconds - steps[1].seconds)
 

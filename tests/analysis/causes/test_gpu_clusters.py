@@ -7,6 +7,7 @@ import matplotlib.pyplot as plt
 import pytest
 
 import bosphorus
+from analysis.report.remarks import notice_lines
 from analysis.report.summary.causes.cause import cause_sentence
 from bosphorus import plugin
 from simulator.diagnostics.errors import BosphorusError
@@ -299,6 +300,48 @@ def test_rounds_that_fail_because_of_slow_gpus_count_for_them(tmp_path, clients,
     saved = sum(seconds.values()) - sum(healthy.values())
     assert results.runs[0].summary['failed_rounds'] > 0
     assert 0.95 * saved <= seconds['straggler'] <= 1.05 * (saved + healthy['outside'])
+
+
+BUSY_LINK = 'Slow GPUs may cost much less than their part of a step'
+
+
+def plans_with_and_without(folder, training, gpus, **per_step):
+    variants = {'healthy': {}, 'slow': {'cluster': {'stragglers': {'per_step': per_step}}}}
+    plan = PLAN | {'parallelism': {'data': 2, 'global_batch_size': 64}, 'stop': {'time': '100 s'}}
+    results = simulate(folder, nodes(gpus, servers=1), training=training, variants=variants, **plan)
+    healthy, slow = (run.summary for run in results.runs)
+    saved = slow['step_seconds'] - healthy['step_seconds']
+    return results, saved / slow['parallelism']['step_by_cause']['slow_gpus']
+
+
+@pytest.mark.parametrize(
+    ('training', 'per_step'),
+    [
+        ({'fedasync': {'local_steps': 1}}, {'delay': {'exponential': {'mean': '3 s'}}}),
+        ({'parameter_server': {'sync': {'ssp': {'staleness': 2}}}}, {'delay': '2 s'}),
+        ('parameter_server', {'delay': '2 s', 'nodes': 0}),
+        (fedavg(), {'delay': '2 s', 'nodes': 0}),
+        ('gossip', {'delay': '2 s'}),
+    ],
+)
+def test_a_notice_says_that_a_rerun_can_save_less_than_the_time_of_slow_gpus(
+    tmp_path, training, per_step
+):
+    results, saved_fraction = plans_with_and_without(tmp_path, training, 32, **per_step)
+    assert saved_fraction < 0.5
+    assert '(applies to <b>slow</b>)' in notice_lines(study_of(results))
+    assert BUSY_LINK in notice_lines(study_of(results.select({'variant': 'slow'})))
+    assert BUSY_LINK not in notice_lines(study_of(results.select({'variant': 'healthy'})))
+
+
+@pytest.mark.parametrize(
+    ('training', 'gpus', 'delay'),
+    [('all_reduce', 32, '2 s'), ('gossip', 8, '2 s'), ('parameter_server', 32, '20 s')],
+)
+def test_slow_gpus_get_no_notice_if_the_links_are_mostly_idle(tmp_path, training, gpus, delay):
+    results, saved_fraction = plans_with_and_without(tmp_path, training, gpus, delay=delay, nodes=0)
+    assert saved_fraction > 0.9
+    assert BUSY_LINK not in notice_lines(study_of(results))
 
 
 def logging_worker(node):

@@ -7,7 +7,7 @@ from math import isclose, prod
 from typing import Final
 
 from analysis.arrangement.groups import Group
-from analysis.causes.plans import Breakdown, break_down
+from analysis.causes.plans import VISIBLE, Breakdown, break_down
 from analysis.ranking.measures import Criterion
 from analysis.report.summary.outcomes import SAME_TIME, Comparison
 from analysis.report.summary.sentence import (
@@ -19,7 +19,6 @@ from analysis.report.summary.sentence import (
 from analysis.wording.text import quantity, share
 
 _LARGE: Final = 0.45  # of the gap, for the named parts: a third, and a margin for hidden parts
-_VISIBLE: Final = 0.05  # of the whole, from which an overhead is named
 _DIMENSIONS: Final = ('tensor', 'pipeline', 'data', 'context')
 _USEFUL: Final = ('compute', 'kept')
 
@@ -32,7 +31,7 @@ def describe_bottleneck(_: Criterion, group: Group) -> Phrase:
     parts = [
         f'{share(time.fraction(part))} for {time.noun(part)}'
         for part in sorted(time.parts, key=time.fraction, reverse=True)[:2]
-        if time.fraction(part) >= _VISIBLE
+        if time.fraction(part) >= VISIBLE
     ]
     duration = quantity(time.seconds, 'seconds')
     return compose('{} takes {}, with {}', time.whole, duration, join_list(parts))
