@@ -152,7 +152,8 @@ class RoundWaits(Monitor):
 
 
 def _without_overlapped(tasks: list[_Task]) -> Iterator[_Task]:
-    """Skip other work at full speed during which a step ends, because the round awaits the step."""
+    """Yield *tasks*, except work without steps or faults during which a step ends."""
+    # The round waits for that step, although the other work ends later.
     ends = sorted(task.end for task in tasks if task.steps)
     for task in tasks:
         if task.steps or task.gpu_faults or bisect(ends, task.start) == bisect(ends, task.end):

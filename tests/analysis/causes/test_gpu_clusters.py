@@ -302,7 +302,7 @@ def test_rounds_that_fail_because_of_slow_gpus_count_for_them(tmp_path, clients,
     assert 0.95 * saved <= seconds['straggler'] <= 1.05 * (saved + healthy['outside'])
 
 
-BUSY_LINK = 'Slow GPUs may cost much less than their part of a step'
+SAVES_LESS = 'Removing the slow GPUs may save much less time'
 
 
 def plans_with_and_without(folder, training, gpus, **per_step):
@@ -330,18 +330,32 @@ def test_a_notice_says_that_a_rerun_can_save_less_than_the_time_of_slow_gpus(
     results, saved_fraction = plans_with_and_without(tmp_path, training, 32, **per_step)
     assert saved_fraction < 0.5
     assert '(applies to <b>slow</b>)' in notice_lines(study_of(results))
-    assert BUSY_LINK in notice_lines(study_of(results.select({'variant': 'slow'})))
-    assert BUSY_LINK not in notice_lines(study_of(results.select({'variant': 'healthy'})))
+    assert SAVES_LESS in notice_lines(study_of(results.select({'variant': 'slow'})))
+    assert SAVES_LESS not in notice_lines(study_of(results.select({'variant': 'healthy'})))
 
 
 @pytest.mark.parametrize(
-    ('training', 'gpus', 'delay'),
-    [('all_reduce', 32, '2 s'), ('gossip', 8, '2 s'), ('parameter_server', 32, '20 s')],
+    ('training', 'gpus', 'per_step'),
+    [
+        ('all_reduce', 32, {'delay': '0.2 s', 'nodes': 0}),
+        ('ddp', 32, {'delay': '0.2 s', 'nodes': 0}),
+        ('gossip', 8, {'delay': '2 s', 'nodes': 0}),
+        ('parameter_server', 32, {'delay': '20 s', 'nodes': 0}),
+        ('parameter_server', 32, {'delay': '2 s'}),
+    ],
 )
-def test_slow_gpus_get_no_notice_if_the_links_are_mostly_idle(tmp_path, training, gpus, delay):
-    results, saved_fraction = plans_with_and_without(tmp_path, training, gpus, delay=delay, nodes=0)
+def test_slow_gpus_get_no_notice_if_a_rerun_saves_their_time(tmp_path, training, gpus, per_step):
+    results, saved_fraction = plans_with_and_without(tmp_path, training, gpus, **per_step)
     assert saved_fraction > 0.9
-    assert BUSY_LINK not in notice_lines(study_of(results))
+    assert SAVES_LESS not in notice_lines(study_of(results))
+
+
+def test_the_notice_on_slow_gpus_needs_no_traces(tmp_path):
+    cluster = nodes(32, servers=1) | {'stragglers': {'per_step': {'delay': '2 s', 'nodes': 0}}}
+    plan = PLAN | {'parallelism': {'data': 2, 'global_batch_size': 64}}
+    record = dict.fromkeys(('messages', 'spans', 'links', 'routes', 'nodes'), False)
+    results = simulate(tmp_path, cluster, training='parameter_server', record=record, **plan)
+    assert SAVES_LESS in notice_lines(study_of(results))
 
 
 def logging_worker(node):

@@ -1,4 +1,4 @@
-"""Check whether a busy link would take back the time that a plan loses to slow GPUs."""
+"""Check whether removing a plan's slow GPUs would expose transfers that overlap their steps."""
 
 from __future__ import annotations
 
@@ -7,32 +7,42 @@ from typing import Final
 
 from analysis.arrangement.groups import Group
 from analysis.causes.plans import VISIBLE, break_down_step
+from analysis.metrics.activity import hosts_with_role
 from analysis.report.study import Study
 from analysis.report.summary.notes import variant_names
 from analysis.report.summary.sentence import EMPTY, Phrase, compose
+from simulator.results.metric_names import builtin_results
 
-# Link utilization, relative to the slow GPUs' fraction of a step. Below it, the fullest link's
-# transfers could replace less than half of that time, even if its two directions took turns.
-_BUSY: Final = 0.25
+_LARGE: Final = 1 / 3  # of the slow GPUs' time; below a half, because the overlap is an estimate
 
 
-def busy_link_notice(study: Study) -> Phrase:
-    """Point out plans whose slow GPUs may cost much less than their measured part of a step."""
-    groups = [group for group in study.groups if _may_hide_transfers(group)]
+def slow_gpu_notice(study: Study) -> Phrase:
+    """Point out plans whose slow GPUs may cost much less than their measured time."""
+    groups = [group for group in study.groups if _hides_transfers(group)]
     if not groups:
         return EMPTY
     is_everywhere = len(groups) == len(study.groups)
     return compose(
-        'slow GPUs may cost much less than their part of a step, because other workers can use a '
-        'busy link meanwhile{}; to measure their cost, compare with a run without the slowdown',
+        'removing the slow GPUs may save much less time than they take per step, because workers '
+        'would then wait longer for a link{}; only a run without the slowdown shows the saving',
         EMPTY if is_everywhere else compose(' (applies to {})', variant_names(study, groups)),
     )
 
 
-def _may_hide_transfers(group: Group) -> bool:
+def _hides_transfers(group: Group) -> bool:
     step = break_down_step(group)
-    if not step.parts.get('slow_gpus'):
+    if not step.parts.get('slow_gpus') or step.fraction('slow_gpus') < VISIBLE:
         return False
-    slow = step.fraction('slow_gpus')
-    utilization = fmean(run.summary.get('link_utilization') or 0.0 for run in group.runs)
-    return slow >= VISIBLE and utilization >= _BUSY * slow
+    overlapped = _sending_fraction(group) - step.fraction('outside')
+    return overlapped >= _LARGE * step.fraction('slow_gpus')
+
+
+def _sending_fraction(group: Group) -> float:
+    """Estimate the fraction of the time that the fullest link needs for its transfers."""
+    summaries = [builtin_results(run.summary) for run in group.runs]
+    utilization = fmean(summary.get('link_utilization') or 0.0 for summary in summaries)
+    # A synchronous server sends only after it has received, so its link's directions take turns.
+    run = group.first
+    may_have_server = not run.rows('nodes') or hosts_with_role(run, 'server')
+    takes_turns = may_have_server and not run.manifest.get('asynchronous')
+    return 2 * utilization if takes_turns else utilization
