@@ -17,6 +17,7 @@ from simulator.scenario import load as load_scenario
 pytestmark = [
     pytest.mark.slow,
     pytest.mark.filterwarnings('ignore::simulator.diagnostics.notices.BosphorusWarning'),
+    pytest.mark.usefixtures('empty_results_folder'),
 ]
 
 PLUGIN = Path(__file__).with_name('weak_rules.py')

@@ -10,7 +10,7 @@ from bosphorus.plugin import coded
 from simulator.registry import CATALOGUES
 from tests.recorded_warnings import recorded_warnings
 
-pytestmark = pytest.mark.slow
+pytestmark = [pytest.mark.slow, pytest.mark.usefixtures('empty_results_folder')]
 
 WORKERS, SHAPES = 4, [(64, 16), (16,), (16, 10), (10,)]
 D = sum(map(prod, SHAPES))

@@ -13,6 +13,8 @@ from tests.algorithms import DATA_PARALLEL, count_servers, limit_inner_steps, re
 from tests.recorded_warnings import recorded_warnings
 from tests.simulator.resume.conftest import assert_resumes, digits
 
+pytestmark = pytest.mark.usefixtures('empty_results_folder')
+
 slow = pytest.mark.slow
 FAST_LINK = {'bandwidth': '1 PB/s', 'latency': 0}
 SMALL_MODEL = {'data': 'blobs', 'model': {'mlp': {'hidden': [8, 8]}}, 'optimizer': 'sgd'}

@@ -11,9 +11,3 @@ def _without_twins():
     with pytest.MonkeyPatch.context() as patch:
         patch.setattr(model, 'find_twin', lambda *_: (None, 'the test requires it'))
         yield
-
-
-@pytest.fixture
-def empty_results_folder(tmp_path, monkeypatch):
-    """Keep a run from reusing the result of an earlier session, whose steps a test cannot see."""
-    monkeypatch.chdir(tmp_path)

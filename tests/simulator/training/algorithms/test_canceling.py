@@ -6,7 +6,7 @@ import pytest
 import bosphorus
 from tests.simulator.resume.conftest import assert_resumes, digits
 
-pytestmark = pytest.mark.slow
+pytestmark = [pytest.mark.slow, pytest.mark.usefixtures('empty_results_folder')]
 
 EXPONENTIAL = {'per_step': {'factor': {'exponential': {'mean': 1}}}}
 

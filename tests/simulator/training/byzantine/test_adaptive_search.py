@@ -7,7 +7,11 @@ import bosphorus
 from bosphorus.plugin import AttackProperties, View, algorithm
 from simulator.robust.attacks.adaptive_search import adaptive_search
 
-pytestmark = [pytest.mark.slow, pytest.mark.filterwarnings('ignore::bosphorus.BosphorusWarning')]
+pytestmark = [
+    pytest.mark.slow,
+    pytest.mark.filterwarnings('ignore::bosphorus.BosphorusWarning'),
+    pytest.mark.usefixtures('empty_results_folder'),
+]
 
 
 def clipped_mean(vectors):

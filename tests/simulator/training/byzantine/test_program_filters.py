@@ -9,7 +9,7 @@ import bosphorus
 from bosphorus.plugin import Outcome, algorithm
 from tests.methods.folder import plugin_of
 
-pytestmark = pytest.mark.slow
+pytestmark = [pytest.mark.slow, pytest.mark.usefixtures('empty_results_folder')]
 
 BLIND = 'alie_optimized searches only against the aggregation rule'
 

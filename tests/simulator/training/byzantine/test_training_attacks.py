@@ -15,7 +15,7 @@ from bosphorus.plugin import AttackProperties
 from simulator.registry.plugins import use_plugins
 from tests.simulator.resume.conftest import ALWAYS, assert_same_results, attempt, uninterrupted
 
-pytestmark = pytest.mark.slow
+pytestmark = [pytest.mark.slow, pytest.mark.usefixtures('empty_results_folder')]
 
 RNG = np.random.default_rng(0)
 Y = RNG.integers(3, size=300)

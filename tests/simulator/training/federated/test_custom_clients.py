@@ -7,6 +7,8 @@ import bosphorus
 from bosphorus.plugin import RoundOptions, Server, algorithm, federated
 from tests.recorded_warnings import recorded_warnings
 
+pytestmark = pytest.mark.usefixtures('empty_results_folder')
+
 
 def scenario(training, model='linear', servers=1, **learning):
     return {
