@@ -9,7 +9,7 @@ from analysis.arrangement.groups import Group
 from analysis.causes.plans import VISIBLE, break_down_step
 from analysis.metrics.activity import hosts_with_role
 from analysis.report.study import Study
-from analysis.report.summary.notes import variant_names
+from analysis.report.summary.notes import scope_suffix
 from analysis.report.summary.sentence import EMPTY, Phrase, compose
 from simulator.results.metric_names import builtin_results
 
@@ -21,11 +21,10 @@ def slow_gpu_notice(study: Study) -> Phrase:
     groups = [group for group in study.groups if _hides_transfers(group)]
     if not groups:
         return EMPTY
-    is_everywhere = len(groups) == len(study.groups)
     return compose(
         'removing the slow GPUs may save much less time than they take per step, because workers '
         'would then wait longer for a link{}; only a run without the slowdown shows the saving',
-        EMPTY if is_everywhere else compose(' (applies to {})', variant_names(study, groups)),
+        scope_suffix(study, groups),
     )
 
 
