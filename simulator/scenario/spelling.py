@@ -28,6 +28,7 @@ class LibraryOptions(Node):
     """The options of a component whose alias implies a library, as `ddp` implies gloo."""
 
     cpu_messaging: str = ''
+    alias: str = ''
 
 
 class AliasDefaults(NamedTuple):
@@ -105,13 +106,26 @@ def _with_implied_options(node: Node, shape: Shape) -> Node:
     written = {key: Implied(value, options.mark, options.key) for key, value in implied.items()}
     for key, value in shape.catalogue.implied_options(name, on_gpus=True).items():
         written[key] = Implied(None, options.mark, options.key, value)
-    written |= options.value or {}
+    for key, option in (options.value or {}).items():
+        is_reset = option.value is None and key in written  # to the alias's default
+        written[key] = replace(written[key], merging='replace') if is_reset else option
     options = replace(options, value=written)
     if messaging := shape.catalogue.implied_messaging(name):
         options = LibraryOptions(
-            written, options.mark, options.key, messaging, merging=options.merging
+            written, options.mark, options.key, messaging, name, merging=options.merging
         )
     return replace(node, value={name: options})
+
+
+def with_aliases(node: Node) -> Any:
+    """Return *node* as plain data, with an alias such as `ddp` in place of what it implies."""
+    if not isinstance(node.value, dict):
+        return node.plain()
+    return {
+        child.alias if isinstance(child, LibraryOptions) else key: with_aliases(child)
+        for key, child in node.value.items()
+        if not isinstance(child, Implied)
+    }
 
 
 def alias_defaults(tree: Node) -> AliasDefaults:

@@ -188,6 +188,14 @@ def test_ddp_defaults_to_auto_on_gpu_nodes(training, topology, algorithm):
     assert spec.scenario.training.options['algorithm'].name == algorithm
 
 
+@pytest.mark.parametrize('base', ['ddp', 'all_reduce', {'ddp': {'buckets': 3}}])
+def test_null_restores_the_defaults_of_ddp(base):
+    variants = {'reset': {'training': {'ddp': {'buckets': None}}}}
+    scenario = {'cluster': cluster(), 'training': base, 'variants': variants, **TIMING}
+    [spec] = load_text(json.dumps(scenario))
+    assert spec.resolved['training'] == spec_of(cluster(), 'ddp', **TIMING).resolved['training']
+
+
 def test_default_algorithm_follows_the_variant():
     variants = {
         'ddp': {},

@@ -295,3 +295,28 @@ def test_a_key_that_is_spelled_out_leads_to_its_abbreviation(small, wrong, secti
     sets = ['learning.simulate_as=llama_7b', f'{section}.sequence_length=4096']
     [message] = wrong(small, sets=sets, checks=lambda _: ())
     assert re.search(r"(Move it to \S+llama_7b\.|Did you mean ')seq_length", message)
+
+
+def on_long_links(**sections):
+    return {
+        'stop': {'rounds': 1},
+        'cluster': {'topology': {'star': {'workers': 2}}, 'link': {'latency': '5 ms'}},
+        'learning': {'data': 'digits', 'model': 'linear', 'optimizer': 'sgd'},
+        **sections,
+    }
+
+
+@pytest.mark.parametrize(
+    'mistake',
+    [
+        {'training': 'ddp', 'training.ddp.timeout': '1 s'},
+        {'training': 'ddp', 'training.all_reduce.timeout': '1 s'},
+        {'training': 'ddp', 'ddp': {'timeout': '1 s'}},
+        {'ddp': {'timeout': '1 s'}},
+    ],
+)
+def test_an_offered_line_keeps_what_ddp_implies(mistake):
+    [meant] = load(on_long_links(training={'ddp': {'timeout': '1 s'}}))
+    [repaired] = load(follow_advice(on_long_links(**mistake)))
+    assert repaired.resolved == meant.resolved
+    assert repaired.resolved['cluster']['messaging'] == 'rendezvous'

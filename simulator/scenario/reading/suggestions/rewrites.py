@@ -23,7 +23,7 @@ from bosphorus.simulator.scenario.reading.list_items import (
 )
 from bosphorus.simulator.scenario.reading.merge import merge, nest_node
 from bosphorus.simulator.scenario.reading.suggestions.slots import Slot, slots_of, words
-from bosphorus.simulator.scenario.spelling import shape_at, split_key
+from bosphorus.simulator.scenario.spelling import shape_at, split_key, with_aliases
 from bosphorus.simulator.signatures import Choice, Shape
 from bosphorus.simulator.signatures.synonyms import NAME_SYNONYMS
 
@@ -95,7 +95,7 @@ def _selections(
     shape, parent, value = shape_at(section), tree.trail(section)[-1], unknown[key]
     matches: list[tuple[Slot, str, Any, tuple[str, ...]]] = []
     for slot in slots_of(shape, key):
-        if (name := slot.catalogue.resolve(key)) and _is_switch(value, slot):
+        if (name := _name_to_write(key, slot)) and _is_switch(value, slot):
             matches.append((slot, name, value, ()))
         elif name := _named_by_value(key, parent.value[key], slot, parent):
             options = next(iter(value.values())) if isinstance(value, dict) else None
@@ -112,6 +112,11 @@ def _selections(
     yield Rewrite(section, slot.key, line, (key, *own), reason, destination)
 
 
+def _name_to_write(word: str, slot: Slot) -> str | None:
+    """Return the standard name of a component, or its alias if that implies options."""
+    return word if slot.catalogue.implied_options(word) else slot.catalogue.resolve(word)
+
+
 def _is_switch(value: Any, slot: Slot) -> bool:
     """Return whether *value* turns a component on or off, or holds its options."""
     return value is True or isinstance(value, dict) or (value is False and slot.is_list)
@@ -125,7 +130,7 @@ def _named_by_value(key: str, node: Node, slot: Slot, parent: Node) -> str | Non
         return None
     word = item_name(node)
     candidates = (word, *NAME_SYNONYMS.get(word.lower(), ()))
-    name = next(filter(None, map(slot.catalogue.resolve, candidates)), None)
+    name = next(filter(None, (_name_to_write(text, slot) for text in candidates)), None)
     is_similar = slot.key[:4] in {part[:4] for part in words(key)}
     if name is None or is_similar:
         return name
@@ -147,10 +152,11 @@ def _selected(parent: Node, slot: Slot, shape: Shape) -> list[Node]:
 
 def _with_component(selected: list[Node], slot: Slot, name: str, options: Any) -> Any:
     """Return a key's value with a component added, updated or, if *options* is false, removed."""
-    items, names = [item.plain() for item in selected], [*map(item_name, selected)]
-    index = names.index(name) if name in names else len(items)
-    earlier = next((item[name] for item in items[index : index + 1] if item != name), None)
-    layers = [layer for layer in (earlier, options) if isinstance(layer, dict)]
+    items, names = [*map(with_aliases, selected)], [*map(item_name, selected)]
+    standard = slot.catalogue.resolve(name) or name
+    index = names.index(standard) if standard in names else len(items)
+    earlier = next((item for item in items[index : index + 1] if isinstance(item, dict)), {})
+    layers = [layer for layer in (*earlier.values(), options) if isinstance(layer, dict)]
     merged = {key: value for layer in layers for key, value in layer.items()}
     component = {name: merged} if merged else name
     items[index : index + 1] = [] if options is False else [component]
@@ -226,7 +232,7 @@ def _nested(tree: Node, section: Place, key: str, value: Any) -> Iterator[Rewrit
         return
     first, mark = shape.standard(first), tree.trail(section)[-1].mark
     own = nest_node(rest, node_of(value, mark), mark)
-    line = merge(tree.at((*section, first)) or Node(None), own, shape.at(first)).plain()
+    line = with_aliases(merge(tree.at((*section, first)) or Node(None), own, shape.at(first)))
     reason = 'Dotted keys work only in `vary`, `search` and `--set`.'
     yield Rewrite(section, first, line, (key,), reason)
 
