@@ -160,6 +160,13 @@ def test_the_best_and_the_worst_of_many_survivors_are_named(write):
     )
 
 
+def test_a_survivor_with_a_diverged_seed_is_not_named_as_the_best(write):
+    unstable = [*seeds(0.89)[:4], None]
+    last = {'mean': 'divergence', 'krum': unstable, 'median': 0.85, 'bulyan': 0.6, 'clipping': 0.8}
+    study = write(sweep(**{name: (0.9, 0.9, value) for name, value in last.items()}))
+    assert 'ranged from 0.850 for median to' in text_of(study)
+
+
 @pytest.mark.parametrize('best', [1, 2])
 def test_a_diverged_setting_does_not_hide_the_best_one(write, best):
     means = {(name, size): 0.8 for name in ('mean', 'krum') for size in (1, 2, 4)}
