@@ -24,10 +24,11 @@ Key = tuple[str, str]
 """The source and the name of a component."""
 
 _SHARED = (
-    '`{component}` reads {variables}, which an earlier run in this process has changed, so its '
-    'result would depend on the order of the runs. Move the component to a plug-in file, which '
-    'starts afresh in each run, or use the `rng` that it receives. Keep state in a local variable, '
-    "a rule's `state` or an attack's `view.memory`, and cache constants with `functools.cache`."
+    '`{component}` reads {variables}, which an earlier run in this process has changed, or this '
+    'run before it had to start again. Its result would depend on what ran before. Move the '
+    'component to a plug-in file, which starts afresh in each run, or use the `rng` that it '
+    "receives. Keep state in a local variable, a rule's `state` or an attack's `view.memory`, and "
+    'cache constants with `functools.cache`.'
 )
 _installations: list[_Installation] = []
 

@@ -1,5 +1,8 @@
 """A run that starts again resets the global variables of its plug-ins."""
 
+import subprocess
+import sys
+
 import pytest
 
 import bosphorus
@@ -43,3 +46,13 @@ def test_a_late_collective_gives_the_result_of_a_declared_one(tmp_path):
 
     declared = final_loss('declared', "algorithm(uses=['gradient', 'all_reduce', 'apply'])")
     assert final_loss('detected', 'algorithm') == declared
+
+
+def test_a_script_that_cannot_be_reset_is_told_of_the_restart(tmp_path):
+    script = tmp_path / 'script.py'
+    run = f"bosphorus.run({SCENARIO} | {{'training': algorithm(late)}}, out={str(tmp_path)!r})"
+    script.write_text(f'import bosphorus\n{PLUGIN.partition("BOSPHORUS")[0]}\n{run}')
+    result = subprocess.run([sys.executable, script], capture_output=True, text=True, check=False)
+    assert result.returncode
+    assert '`late` reads `STATE`' in result.stderr
+    assert 'or this run before it had to start again' in result.stderr
