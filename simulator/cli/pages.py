@@ -208,7 +208,7 @@ def _attack_section(
         if isinstance(properties, AttackProperties):
             groups.setdefault(describe(properties), []).append(_link(name))
     if groups:
-        rows = [(', '.join(links), behavior.capitalize()) for behavior, links in groups.items()]
+        rows = [(', '.join(links), text[0].upper() + text[1:]) for text, links in groups.items()]
         yield f'## {title}'
         yield table(('Attacks', 'Behavior'), rows)
 

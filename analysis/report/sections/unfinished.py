@@ -14,7 +14,7 @@ from bosphorus.analysis.figures import learning
 from bosphorus.analysis.metrics import AXES, curve
 from bosphorus.analysis.reading.load import Run
 from bosphorus.analysis.report.figures.panels import FULL, Figure, Mark, Panel, sample
-from bosphorus.analysis.report.phrases import bold, message, say, shortlist
+from bosphorus.analysis.report.phrases import bold, capitalize, message, say, shortlist
 from bosphorus.analysis.report.study import Study, has_stalled
 from bosphorus.analysis.report.tables.results import Cell, Row, Table
 from bosphorus.analysis.wording.text import kind_of, quantity
@@ -105,7 +105,7 @@ def partial_curves(runs: Sequence[Group]) -> Figure | None:
     if len(recorded) > len(shown):
         caption += f' The first {len(shown)} of {len(recorded)} are shown.'
     legend = [Mark(sample(run.index), run.label) for run in shown]
-    return Figure('partial', f'{curve_label(metric).capitalize()} so far', caption, panels, legend)
+    return Figure('partial', f'{capitalize(curve_label(metric))} so far', caption, panels, legend)
 
 
 def progress_table(runs: Sequence[Group]) -> Table:
