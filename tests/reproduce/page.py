@@ -137,7 +137,8 @@ def headline_sentence(finished):
     cells = [(name, cell) for name in finished for cell in finished[name]]
     published = format_count([cell for _, cell in cells if cell.source == PUBLISHED])
     worst = max((distance(name, cell) for name, cell in cells if is_accuracy(name)), default=0)
-    return f'We match {published} published values, the worst miss is {worst:.0f} accuracy points'
+    miss = f'{worst:.0f} accuracy points'
+    return f'We match {published} published values, and the worst miss is {miss}'
 
 
 def pages():

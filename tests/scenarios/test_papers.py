@@ -121,7 +121,7 @@ def test_the_counts_separate_sources_misses_and_cells_that_were_not_run(tmp_path
     pending = sum(len(studies.comparisons(name)) for name in studies.STUDIES) - 6
     pages = page.pages()
     readme, text, tables = pages[page.README], pages[page.PAGE], pages[page.CELL_TABLES]
-    assert '3 of 5 published values, the worst miss is 20 accuracy points' in readme
+    assert '3 of 5 published values, and the worst miss is 20 accuracy points' in readme
     assert '3 of 5 cells agree with published values, and 1 of 1 with output of the' in text
     assert f'; {pending} more are not yet run' in text
     assert 'median of 7.0 points from the reference mean, at most 12.0 where' in text
