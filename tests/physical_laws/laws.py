@@ -4,7 +4,7 @@ To add one, write a function with `@law` that asserts something about an `Observ
 """
 
 from collections import Counter, defaultdict
-from itertools import pairwise
+from itertools import dropwhile, pairwise
 
 import numpy as np
 from pytest import approx
@@ -122,9 +122,11 @@ def a_failed_spine_is_avoided(seen):
     assert seen.end < 1e6
     spine = max(link.source for link in seen.links) - 1
     for message in seen.messages.itertuples():
-        if any(link.source == spine for link in seen.route(message)):
+        if rest := [*dropwhile(lambda link: link.source != spine, seen.route(message))]:
             assert message.sent <= SPINE_FAILURE + REROUTE_DELAY + INSTANT, message
-            assert message.delivered <= SPINE_FAILURE + INSTANT, message
+            # A message that has crossed the spine's links may still be on its last one.
+            crossed = message.delivered - sum(link.latency for link in rest[1:])
+            assert crossed <= SPINE_FAILURE + INSTANT, message
 
 
 @law
