@@ -23,9 +23,9 @@ pytestmark = [
 ]
 
 SEEDS = range(int(os.environ.get('BOSPHORUS_TEST_CLUSTERS', '150')))
-# Rare combinations: several outages in a plan, unequal pods that sum, brief slowdowns, and a
-# host whose operations take no time.
-RARE_SEEDS = (490, 578, 911, 953, 1066, 1464, 1510, 1648, 1955, 5089)
+# Rare combinations: several outages in a plan, unequal pods that sum, brief slowdowns, a host
+# whose operations take no time, two models for a restarted GPU, and a long link behind a spine.
+RARE_SEEDS = (298, 490, 578, 911, 915, 953, 1066, 1464, 1510, 1648, 1955, 5089)
 RECORD_KEYS = Scenario.model_fields['record'].annotation.model_fields.keys() & TABLES.keys()
 
 

@@ -140,15 +140,8 @@ class Pipeline:
                 size = self._sizes[stage.finished]
                 stage.in_flight = len(stage.flows)
                 for source, target, fraction in stage.flows:
-                    # The slices of a vector travel side by side, on channels of their own.
                     self._transport.send(
-                        source,
-                        target,
-                        size * fraction,
-                        self._lost,
-                        *self._label,
-                        box=stage,
-                        in_order=False,
+                        source, target, size * fraction, self._lost, *self._label, box=stage
                     )
             available = stage.finished
 
