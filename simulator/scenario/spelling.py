@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import re
 from collections.abc import Iterable, Iterator, Mapping, Sequence
-from dataclasses import dataclass, replace
+from dataclasses import dataclass, field, replace
 from functools import cache, reduce
 from typing import Any, NamedTuple
 
@@ -25,10 +25,20 @@ class Implied(Node):
 
 @dataclass(frozen=True, slots=True)
 class LibraryOptions(Node):
-    """The options of a component whose alias implies a library, as `ddp` implies gloo."""
+    """The options of a component whose *alias* implies defaults, as `ddp` does buckets and gloo."""
 
     cpu_messaging: str = ''
     alias: str = ''
+    implied: Mapping[str, Implied] = field(default_factory=dict)
+
+    def with_resets(self) -> LibraryOptions:
+        """Return the options with the alias's default in place of each written null."""
+        resets = {
+            key: replace(self.implied[key], merging='replace')
+            for key, option in self.value.items()
+            if key in self.implied and option.value is None and not isinstance(option, Implied)
+        }
+        return replace(self, value=self.value | resets)
 
 
 class AliasDefaults(NamedTuple):
@@ -106,25 +116,24 @@ def _with_implied_options(node: Node, shape: Shape) -> Node:
     written = {key: Implied(value, options.mark, options.key) for key, value in implied.items()}
     for key, value in shape.catalogue.implied_options(name, on_gpus=True).items():
         written[key] = Implied(None, options.mark, options.key, value)
-    for key, option in (options.value or {}).items():
-        is_reset = option.value is None and key in written  # to the alias's default
-        written[key] = replace(written[key], merging='replace') if is_reset else option
-    options = replace(options, value=written)
-    if messaging := shape.catalogue.implied_messaging(name):
-        options = LibraryOptions(
-            written, options.mark, options.key, messaging, name, merging=options.merging
-        )
+    values = {**written, **(options.value or {})}
+    messaging = shape.catalogue.implied_messaging(name)
+    options = LibraryOptions(
+        values, options.mark, options.key, messaging, name, written, merging=options.merging
+    ).with_resets()
     return replace(node, value={name: options})
 
 
 def with_aliases(node: Node) -> Any:
     """Return *node* as plain data, with an alias such as `ddp` in place of what it implies."""
+    if isinstance(node, Implied):
+        return None  # the null that restored it
     if not isinstance(node.value, dict):
         return node.plain()
     return {
         child.alias if isinstance(child, LibraryOptions) else key: with_aliases(child)
         for key, child in node.value.items()
-        if not isinstance(child, Implied)
+        if not isinstance(child, Implied) or child.merging == 'replace'
     }
 
 

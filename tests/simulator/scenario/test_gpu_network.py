@@ -196,6 +196,17 @@ def test_null_restores_the_defaults_of_ddp(base):
     assert spec.resolved['training'] == spec_of(cluster(), 'ddp', **TIMING).resolved['training']
 
 
+@pytest.mark.parametrize('option', [{'buckets': 3}, {'algorithm': 'tree'}])
+@pytest.mark.parametrize('prefix', ['training', 'training.ddp', 'training.all_reduce'])
+def test_a_dotted_null_restores_the_defaults_of_ddp(prefix, option):
+    key = f'{prefix}.{next(iter(option))}'
+    scenario = {'cluster': cluster(), 'training': {'ddp': option}, **TIMING}
+    [overridden] = load_text(json.dumps(scenario), sets=[f'{key}=null'])
+    varied, _ = load_text(json.dumps(scenario | {'vary': {key: [None, *option.values()]}}))
+    expected = spec_of(cluster(), 'ddp', **TIMING).resolved['training']
+    assert overridden.resolved['training'] == varied.resolved['training'] == expected
+
+
 def test_default_algorithm_follows_the_variant():
     variants = {
         'ddp': {},

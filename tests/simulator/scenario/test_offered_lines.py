@@ -312,6 +312,7 @@ def on_long_links(**sections):
         {'training': 'ddp', 'training.ddp.timeout': '1 s'},
         {'training': 'ddp', 'training.all_reduce.timeout': '1 s'},
         {'training': 'ddp', 'ddp': {'timeout': '1 s'}},
+        {'training': 'ddp', 'all_reduce': {'timeout': '1 s'}},
         {'ddp': {'timeout': '1 s'}},
     ],
 )
@@ -320,3 +321,15 @@ def test_an_offered_line_keeps_what_ddp_implies(mistake):
     [repaired] = load(follow_advice(on_long_links(**mistake)))
     assert repaired.resolved == meant.resolved
     assert repaired.resolved['cluster']['messaging'] == 'rendezvous'
+
+
+def test_an_offered_line_keeps_a_null_option_of_ddp():
+    variants = {'reset': {'training.ddp.buckets': None}}
+    with pytest.raises(ScenarioError, match=re.escape('`training: {ddp: {buckets: null}}`')):
+        load(on_long_links(training={'ddp': {'buckets': 3}}, variants=variants))
+
+
+@pytest.mark.parametrize('typo', ['dddp', {'dpp': {}}])
+def test_a_typo_of_ddp_is_corrected_to_ddp(typo):
+    with pytest.raises(ScenarioError, match="Did you mean 'ddp'"):
+        load(on_long_links(training=typo))
