@@ -102,11 +102,8 @@ def standardize_names(node: Node, shape: Shape) -> Node:
 
 def _with_implied_options(node: Node, shape: Shape) -> Node:
     """Write out the options that the alias of a component implies, before that alias is lost."""
-    selected = (
-        {node.value: Node(None, node.mark, node.mark)}
-        if isinstance(node.value, str)
-        else node.value
-    )
+    is_name = isinstance(node.value, str)
+    selected = {node.value: Node({}, node.mark, node.mark)} if is_name else node.value
     if shape.catalogue is None or not isinstance(selected, dict) or len(selected) != 1:
         return node
     [(name, options)] = selected.items()
@@ -118,8 +115,9 @@ def _with_implied_options(node: Node, shape: Shape) -> Node:
         written[key] = Implied(None, options.mark, options.key, value)
     values = {**written, **(options.value or {})}
     messaging = shape.catalogue.implied_messaging(name)
+    merging = 'replace' if options.value is None else options.merging  # null resets all options
     options = LibraryOptions(
-        values, options.mark, options.key, messaging, name, written, merging=options.merging
+        values, options.mark, options.key, messaging, name, written, merging=merging
     ).with_resets()
     return replace(node, value={name: options})
 
