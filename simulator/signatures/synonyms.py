@@ -89,7 +89,7 @@ _NAMES = {
     'bsp': 'sync synchronous',
     'asp': 'asynchronous',
     'parameter_server': 'ps',
-    'all_reduce': 'distributeddataparallel',
+    'ddp': 'distributeddataparallel',
     'mean': 'average avg fedavg',
     'median': 'cwmed coordinatewisemedian',
     'trimmed_mean': 'trmean cwtm',

@@ -205,6 +205,7 @@ def test_a_dotted_null_restores_the_defaults_of_ddp(prefix, option):
     varied, _ = load_text(json.dumps(scenario | {'vary': {key: [None, *option.values()]}}))
     expected = spec_of(cluster(), 'ddp', **TIMING).resolved['training']
     assert overridden.resolved['training'] == varied.resolved['training'] == expected
+    assert not [text for text in (*overridden.warnings, *varied.warnings) if key in text]
 
 
 def test_default_algorithm_follows_the_variant():

@@ -329,7 +329,13 @@ def test_an_offered_line_keeps_a_null_option_of_ddp():
         load(on_long_links(training={'ddp': {'buckets': 3}}, variants=variants))
 
 
-@pytest.mark.parametrize('typo', ['dddp', {'dpp': {}}])
+@pytest.mark.parametrize('mistake', [{'trainer': 'all_reduce'}, {'all_reduce': True}])
+def test_an_offered_line_keeps_a_choice_of_all_reduce_over_ddp(mistake):
+    with pytest.raises(ScenarioError, match='Write `training: all_reduce`'):
+        load(on_long_links(training='ddp', variants={'plain': mistake}))
+
+
+@pytest.mark.parametrize('typo', ['dddp', {'dpp': {}}, 'DistributedDataParallel'])
 def test_a_typo_of_ddp_is_corrected_to_ddp(typo):
     with pytest.raises(ScenarioError, match="Did you mean 'ddp'"):
         load(on_long_links(training=typo))

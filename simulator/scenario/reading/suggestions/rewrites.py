@@ -158,7 +158,8 @@ def _with_component(selected: list[Node], slot: Slot, name: str, options: Any) -
     earlier = next((item for item in items[index : index + 1] if isinstance(item, dict)), {})
     layers = [layer for layer in (*earlier.values(), options) if isinstance(layer, dict)]
     merged = {key: value for layer in layers for key, value in layer.items()}
-    name = next(iter(earlier), name) if name == standard else name  # it may be an alias
+    if name == standard and isinstance(options, dict):  # more options keep an earlier alias
+        name = next(iter(earlier), name)
     component = {name: merged} if merged else name
     items[index : index + 1] = [] if options is False else [component]
     return items if slot.is_list else component
