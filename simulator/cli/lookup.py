@@ -21,6 +21,15 @@ def categories() -> dict[str, list[str]]:
     return {category: list(catalogue) for category, catalogue in CATALOGUES.items()}
 
 
+def all_names() -> list[str]:
+    """Return the categories, their components, and the aliases that imply options, like `ddp`."""
+    names = [*CATALOGUES]
+    for catalogue in CATALOGUES.values():
+        for name in catalogue:
+            names += [name, *catalogue.entry(name).given.alias.implies]
+    return names
+
+
 def components(category: str) -> dict[str, Record]:
     """Return a dict that maps each component name in *category* to its description."""
     catalogue = CATALOGUES[category]

@@ -113,6 +113,10 @@ def test_list_shows_one_component_in_full():
             ['topolgies'],
             "error: No component or key matches 'topolgies'. Did you mean 'topologies'?",
         ),
+        (
+            ['DistributedDataParallel'],
+            "error: No component or key matches 'DistributedDataParallel'. Did you mean 'ddp'?",
+        ),
         (['models', 'mpl'], "error: Unknown model 'mpl'. Did you mean 'mlp'? Valid names: cnn,"),
         (['--plugin', 'nothing.py'], 'error: nothing.py: No such file or directory\n'),
     ],
