@@ -115,9 +115,10 @@ def _with_implied_options(node: Node, shape: Shape) -> Node:
         written[key] = Implied(None, options.mark, options.key, value)
     values = {**written, **(options.value or {})}
     messaging = shape.catalogue.implied_messaging(name)
-    merging = 'replace' if options.value is None else options.merging  # null resets all options
+    if options.value is None:  # null resets all options
+        options = replace(options, merging='replace')
     options = LibraryOptions(
-        values, options.mark, options.key, messaging, name, written, merging=merging
+        values, options.mark, options.key, messaging, name, written, merging=options.merging
     ).with_resets()
     return replace(node, value={name: options})
 
