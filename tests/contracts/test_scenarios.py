@@ -110,7 +110,8 @@ def test_a_scenario_asks_a_question_gets_a_headline_and_reruns_to_the_same_bytes
 
         # The resolved scenario is valid, and identifies the same run.
         [job] = plan(specs[:1], Path('runs'), plugins)
-        [again] = plan(load_text(job.identity.resolved), Path('runs'), plugins)
+        stored = load_text(job.identity.resolved, str(job.folder / 'scenario.yaml'))
+        [again] = plan(stored, Path('runs'), plugins)
         assert again.identity.id == job.identity.id
 
         first = run_all(map(shorten, specs), tmp_path / 'runs', plugins)
