@@ -5,8 +5,9 @@ from __future__ import annotations
 import sys
 import threading
 from collections.abc import Callable, Mapping, Sequence
+from dataclasses import dataclass
 from operator import methodcaller
-from typing import Any, NamedTuple
+from typing import Any
 
 from bosphorus.simulator.diagnostics.errors import DataError
 from bosphorus.simulator.diagnostics.messages import USER_CODE, no_effect
@@ -31,7 +32,8 @@ _SCHEDULER_KEYS = (
 )
 
 
-class Scheduled(NamedTuple):
+@dataclass(frozen=True)  # `ObjectState` would pickle a tuple, and no snapshot may name our classes
+class Scheduled:
     """A scheduler that advances once every *frequency* steps, epochs or rounds."""
 
     scheduler: Any
@@ -98,12 +100,12 @@ class Configuration:
 
     def _count(self, interval: str, step: Step, period: int = 0) -> None:
         self._counts[interval] = count = self._counts[interval] + 1
-        for scheduler, own_interval, frequency in self.schedulers:
+        for item in self.schedulers:
             # As in Lightning, the steps are counted from the start of the epoch.
-            index = (count - 1) % period + 1 if frequency <= period else count
-            if own_interval == interval and index % frequency == 0:
-                _step(scheduler, step, f'{interval} {count}')
-                _warn_of_repeated_cosine(scheduler, interval)
+            index = (count - 1) % period + 1 if item.frequency <= period else count
+            if item.interval == interval and index % item.frequency == 0:
+                _step(item.scheduler, step, f'{interval} {count}')
+                _warn_of_repeated_cosine(item.scheduler, interval)
 
 
 class AppliedFactors:

@@ -1,0 +1,126 @@
+"""Every form of a PyTorch optimizer or scheduler that the guide shows can be resumed."""
+
+from functools import partial
+
+import pytest
+
+import bosphorus
+from tests.simulator.resume.conftest import ALWAYS, assert_same_results, digits
+
+torch = pytest.importorskip('torch', reason='for `make test-torch`')
+pytestmark = pytest.mark.torch
+nn, optim, schedulers = torch.nn, torch.optim, torch.optim.lr_scheduler
+
+ROUNDS = 8
+
+
+class Net(nn.Module):
+    def __init__(self):
+        super().__init__()
+        self.first, self.second = nn.Linear(4, 8), nn.Linear(8, 3)
+
+    def forward(self, inputs):
+        return self.second(nn.functional.gelu(self.first(inputs)))
+
+
+def sgd(module):
+    return optim.SGD(module.parameters(), lr=0.1, momentum=0.9)
+
+
+def with_scheduler(make):
+    def configure(module):
+        optimizer = sgd(module)
+        return optimizer, make(optimizer)
+
+    return configure
+
+
+def warmup_then_cosine(optimizer):
+    parts = (
+        schedulers.LinearLR(optimizer, total_iters=2),
+        schedulers.CosineAnnealingLR(optimizer, 20),
+    )
+    return schedulers.SequentialLR(optimizer, parts, [2])
+
+
+def two_optimizers(module):
+    return [optim.Adam(module.first.parameters()), sgd(module.second)]
+
+
+def two_pairs(module):
+    return [with_scheduler(SCHEDULERS['StepLR'])(part) for part in (module.first, module.second)]
+
+
+def lightning_lists(module):
+    optimizer = sgd(module)
+    return [optimizer], [schedulers.ExponentialLR(optimizer, 0.5)]
+
+
+def lightning_dictionary(module):
+    optimizer = sgd(module)
+    scheduler = {'scheduler': schedulers.StepLR(optimizer, 1), 'interval': 'step', 'frequency': 3}
+    return {'optimizer': optimizer, 'lr_scheduler': scheduler}
+
+
+SCHEDULERS = {
+    'StepLR': partial(schedulers.StepLR, step_size=2, gamma=0.8),
+    'MultiStepLR': partial(schedulers.MultiStepLR, milestones=[3, 6], gamma=0.5),
+    'LambdaLR': partial(schedulers.LambdaLR, lr_lambda=lambda step: 1 / (1 + step / 9)),
+    'OneCycleLR': partial(schedulers.OneCycleLR, max_lr=0.1, total_steps=2 * ROUNDS + 1),
+    'CyclicLR': partial(schedulers.CyclicLR, base_lr=0.05, max_lr=0.1, step_size_up=2),
+    'WarmRestarts': partial(schedulers.CosineAnnealingWarmRestarts, T_0=3),
+    'SequentialLR': warmup_then_cosine,
+}
+FORMS = {
+    'class': {'optimizer': optim.RAdam},
+    'class with options': {'optimizer': {optim.RAdam: {'lr': 0.01}}},
+    'partial': {'optimizer': partial(optim.AdamW, lr=0.01)},
+    'function': {'optimizer': sgd},
+    'several optimizers': {'optimizer': two_optimizers},
+    'several pairs': {'optimizer': two_pairs},
+    'lists of Lightning': {'optimizer': lightning_lists},
+    'dictionary of Lightning': {'optimizer': lightning_dictionary},
+    'lr_schedule': {'optimizer': sgd, 'lr_schedule': {schedulers.StepLR: {'step_size': 5}}},
+    **{name: {'optimizer': with_scheduler(make)} for name, make in SCHEDULERS.items()},
+}
+
+
+def assert_extends(tmp_path, training, **learning):
+    torch.manual_seed(0)
+    data = torch.utils.data.TensorDataset(torch.randn(48, 4), torch.arange(48) % 3)
+    learning = {'model': Net, 'data': (data, data), 'batch_size': 8} | learning
+
+    def run(folder, rounds, resume):
+        scenario = digits(training, rounds, workers=2, learning=learning, resume=resume)
+        return bosphorus.run(scenario, out=tmp_path / folder, progress=False).runs[0]
+
+    run('cut', ROUNDS // 2, ALWAYS)
+    extended = run('cut', ROUNDS, ALWAYS)
+    assert extended.manifest['resumed_from']['round'] >= ROUNDS // 2 - 1
+    assert_same_results(extended.folder, run('whole', ROUNDS, False).folder)
+
+
+@pytest.mark.parametrize('training', ['ddp', 'gossip', {'diloco': {'inner_steps': 2}}], ids=str)
+@pytest.mark.parametrize('form', FORMS)
+def test_an_extended_run_equals_an_uninterrupted_one(tmp_path, form, training):
+    assert_extends(tmp_path, training, **FORMS[form])
+
+
+def test_the_scheduler_of_a_server_resumes(tmp_path):
+    optimizer = with_scheduler(SCHEDULERS['StepLR'])
+    assert_extends(tmp_path, {'fedavg': {'local_steps': 2, 'server_optimizer': optimizer}})
+
+
+def test_the_scheduler_of_a_lightning_module_resumes(tmp_path):
+    lightning = pytest.importorskip('lightning')
+
+    class Classifier(lightning.LightningModule, Net):
+        forward = Net.forward
+
+        def training_step(self, batch, batch_idx):
+            return nn.functional.cross_entropy(self(batch[0]), batch[1])
+
+        def configure_optimizers(self):
+            return lightning_lists(self)
+
+    assert_extends(tmp_path, 'ddp', model=Classifier(), optimizer='from_module')
