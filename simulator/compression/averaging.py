@@ -46,8 +46,8 @@ def mean_over_senders(
         coefficients = [_sent_coefficients(vector, form) for vector in vectors]
         mean = mean_over_senders(coefficients, form.chosen, weights)
         return form.transformed(mean, dimension, back=True)[:dimension]
-    total = np.zeros(dimension, np.float32)
-    senders = np.zeros(dimension, np.float32)
+    total = np.zeros_like(vectors[0], np.float32)
+    senders = np.zeros_like(total)
     for vector, weight in zip(vectors, weights or [1] * len(vectors), strict=True):
         total += np.float32(weight) * vector
         senders += np.float32(weight) * (vector != 0)

@@ -12,6 +12,7 @@ from typing import Any, NamedTuple, Protocol, Self, TypeAlias, runtime_checkable
 import numpy as np
 from numpy.typing import NDArray
 
+from bosphorus.simulator.device_arrays import DeviceArray
 from bosphorus.simulator.diagnostics.errors import BosphorusError
 
 Vector: TypeAlias = NDArray[np.float32]
@@ -217,6 +218,13 @@ def contraction(compressor: Compressor, dimension: int) -> tuple[float, float | 
     if error < 1:
         return 1.0, round(1 - error, 12)
     return (1 / (1 + error), 1 / (1 + error)) if compressor.promises.unbiased else (1.0, None)
+
+
+def as_float32(vector: Any) -> Vector:
+    """Convert the input of a compressor that `takes_device_arrays`, and leave it where it is."""
+    if type(vector) is DeviceArray:
+        return vector.astype(np.float32, copy=False)  # type: ignore[no-any-return]
+    return np.asarray(vector, np.float32)
 
 
 def no_state(d: int) -> State:

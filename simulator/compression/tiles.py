@@ -5,13 +5,15 @@ from __future__ import annotations
 from dataclasses import dataclass
 from functools import cached_property
 from math import isqrt, prod
+from typing import Any
 
 import numpy as np
+from numpy.typing import NDArray
 
 from bosphorus.simulator.compression.bits import pack, packed_bytes, unpack
 from bosphorus.simulator.compression.compressor import Indices, Vector
 from bosphorus.simulator.compression.factors import Shapes
-from bosphorus.simulator.compression.largest import largest_of_each
+from bosphorus.simulator.compression.largest import largest_in_rows
 from bosphorus.simulator.compression.sparse import Chunked, Scattered
 
 
@@ -43,9 +45,21 @@ class Tiling:
 
         Sizes must not use it: they are also computed for models that do not fit in memory.
         """
+        return self._tiles(np.arange(self.start, self.start + self.rows * self.columns))
+
+    def largest(self, vector: Vector) -> Indices:
+        """Return the positions in the flat *vector* of the largest entries of each tile."""
         height, width = self.shape
-        positions = np.arange(self.start, self.start + self.rows * self.columns)
-        grid = positions.reshape(-1, height, self.columns // width, width).swapaxes(1, 2)
+        tiles = self._tiles(vector[self.start : self.start + self.rows * self.columns])
+        chosen = largest_in_rows(tiles, self.count_per_tile)
+        row, column = np.divmod(np.arange(len(tiles))[:, None], self.columns // width)
+        corners: Indices = self.start + row * height * self.columns + column * width
+        return (corners + chosen // width * self.columns + chosen % width).reshape(-1)
+
+    def _tiles(self, values: NDArray[Any]) -> NDArray[Any]:
+        """Return the array's flat *values* with one row per tile."""
+        height, width = self.shape
+        grid = values.reshape(-1, height, self.columns // width, width).swapaxes(1, 2)
         return grid.reshape(-1, height * width)
 
     @property
@@ -106,11 +120,7 @@ class Tiled(Chunked):
         """Return the sorted indices of the largest entries of each tile."""
         if not self.is_model(len(vector)):
             return super().largest(vector)
-        selected = []
-        for tiling in self.tilings:
-            positions = np.array(largest_of_each(vector[tiling.indices], tiling.count_per_tile))
-            selected.append(np.take_along_axis(tiling.indices, positions, axis=1).ravel())
-        return np.sort(np.concatenate(selected))
+        return np.sort(np.concatenate([tiling.largest(vector) for tiling in self.tilings]))
 
     def overhead(self, d: int, kept: int) -> int:
         """Return the size in bytes of the indices."""

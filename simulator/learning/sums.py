@@ -8,6 +8,7 @@ from functools import reduce
 
 import numpy as np
 
+from bosphorus.simulator.device_arrays import DeviceArray
 from bosphorus.simulator.host.jit import is_jit_disabled
 from bosphorus.simulator.host.threads import for_each_slice, is_worth_threads
 from bosphorus.simulator.learning.arrays import Floats, Integers, chunks
@@ -106,4 +107,7 @@ def suit_kernel(vectors: Sequence[Floats]) -> bool:
     if is_jit_disabled():
         return False
     shape = (vectors[0].size,)
-    return all(vector.dtype == np.float32 and vector.shape == shape for vector in vectors)
+    return all(
+        vector.dtype == np.float32 and vector.shape == shape and type(vector) is not DeviceArray
+        for vector in vectors
+    )

@@ -10,6 +10,8 @@ from typing import Any
 
 import numpy as np
 
+from bosphorus.simulator.device_arrays import DeviceArray, DeviceMemory
+
 _SCALARS = frozenset({type(None), bool, int, float, str})
 _NUMBER_KINDS = 'biufc'
 
@@ -31,7 +33,7 @@ def encode(value: Any) -> tuple[str, bytes]:
     {'state': (array([0., 1., 2.], dtype=float32), 7)}
     """
     structure, arrays = split_arrays(value)
-    return structure, b''.join(array.tobytes() for array in arrays)
+    return structure, b''.join(np.asarray(array).tobytes() for array in arrays)
 
 
 def split_arrays(value: Any) -> tuple[str, list[np.ndarray]]:
@@ -51,8 +53,8 @@ def content_bytes(value: Any) -> int:
     return sum(array.nbytes for array in arrays)
 
 
-def decode(structure: str, contents: bytes | bytearray) -> Any:
-    """Rebuild a value from the result of `encode`.
+def decode(structure: str, contents: bytes | bytearray, memory: DeviceMemory | None = None) -> Any:
+    """Rebuild a value from the result of `encode`. Without *memory*, all arrays are NumPy's.
 
     Raises
     ------
@@ -60,12 +62,12 @@ def decode(structure: str, contents: bytes | bytearray) -> Any:
         If the input is not such a result, or names a tuple class that is not loaded.
     """
     try:
-        return _Decoder(contents).build(json.loads(structure))
+        return _Decoder(contents, memory).build(json.loads(structure))
     except (TypeError, IndexError, AttributeError, OverflowError, RecursionError) as error:
         raise ValueError(f'Not an encoded value: {error}') from error
 
 
-def _describe(value: Any, contents: list[np.ndarray]) -> Any:
+def _describe(value: Any, contents: list[Any]) -> Any:
     kind = type(value)
     if kind in _SCALARS:
         return value
@@ -73,10 +75,8 @@ def _describe(value: Any, contents: list[np.ndarray]) -> Any:
         return ['list', [_describe(item, contents) for item in value]]
     if kind is tuple:
         return ['tuple', [_describe(item, contents) for item in value]]
-    if kind is np.ndarray and value.dtype.kind in _NUMBER_KINDS:
-        order = 'F' if np.isfortran(value) else 'C'  # it can affect how BLAS rounds
-        contents.append(value.T if order == 'F' else value)
-        return ['array', value.dtype.str, value.shape, order, value.flags.writeable]
+    if kind in (np.ndarray, DeviceArray) and value.dtype.kind in _NUMBER_KINDS:
+        return _describe_array(value, contents)
     if isinstance(value, np.generic) and value.dtype.kind in _NUMBER_KINDS:
         contents.append(np.asarray(value))
         return ['scalar', value.dtype.str]
@@ -92,6 +92,15 @@ def _describe(value: Any, contents: list[np.ndarray]) -> Any:
     raise TypeError(f'a value of type `{kind.__name__}` cannot be stored')
 
 
+def _describe_array(array: Any, contents: list[Any]) -> Any:
+    if type(array) is DeviceArray:  # it is downloaded only when it is written
+        contents.append(array)
+        return ['device array', array.dtype.str, array.shape, 'C', False]
+    order = 'F' if np.isfortran(array) else 'C'  # it can affect how BLAS rounds
+    contents.append(array.T if order == 'F' else array)
+    return ['array', array.dtype.str, array.shape, order, array.flags.writeable]
+
+
 def _class_name(kind: type) -> str:
     return f'{kind.__module__}.{kind.__qualname__}({",".join(getattr(kind, "_fields", ()))})'
 
@@ -104,8 +113,9 @@ def _subclasses(kind: type) -> Iterator[type]:
 
 
 class _Decoder:
-    def __init__(self, contents: bytes | bytearray):
+    def __init__(self, contents: bytes | bytearray, memory: DeviceMemory | None):
         self._contents = contents
+        self._memory = memory
         self._offset = 0
         self._classes: dict[str, type] = {}
 
@@ -125,10 +135,11 @@ class _Decoder:
                 return tuple.__new__(self._tuple_class(name), map(self.build, items))
             case ['scalar', dtype]:
                 return self._numbers(dtype, 1)[0]
-            case ['array', dtype, shape, order, is_writeable]:
+            case ['array' | 'device array' as kind, dtype, shape, order, is_writeable]:
                 array = self._numbers(dtype, prod(shape)).reshape(shape, order=order).copy(order)
                 array.flags.writeable = is_writeable
-                return array
+                memory = self._memory if kind == 'device array' else None
+                return array if memory is None else DeviceArray.from_host(array, memory)
             case list() | dict():
                 raise ValueError(f'Not an encoded value: {structure!r:.60}')
         return structure

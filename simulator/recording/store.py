@@ -13,6 +13,7 @@ from typing import Any, NamedTuple
 
 import numpy as np
 
+from bosphorus.simulator.device_arrays import DeviceMemory
 from bosphorus.simulator.host.disk import free_disk
 from bosphorus.simulator.recording.encoding import decode, split_arrays
 from bosphorus.simulator.recording.lock import has_record_locks
@@ -123,14 +124,14 @@ class Store:
         )
         return sum(int(self._select(query, {'name': name})[0][0]) for name in names)
 
-    def read(self, name: str) -> Any:
-        """Return the value called *name*."""
+    def read(self, name: str, memory: DeviceMemory | None = None) -> Any:
+        """Return the value called *name*. Its device arrays belong to *memory*."""
         pieces = self._checked_pieces(name)
         structure, contents = next(pieces), bytearray()
         for part in pieces:
             contents += part
         try:
-            return decode(zlib.decompress(structure).decode(), contents)
+            return decode(zlib.decompress(structure).decode(), contents, memory)
         except (ValueError, zlib.error) as error:
             raise StoreError(f'{STORE} holds a value that cannot be loaded ({error})') from error
 
@@ -320,7 +321,7 @@ def _split_contents(arrays: Iterable[np.ndarray]) -> Iterator[bytes]:
     pending: list[memoryview] = []
     room = _PART_BYTES
     for array in arrays:
-        data = array.ravel().view(np.uint8).data
+        data = np.asarray(array).ravel().view(np.uint8).data
         while len(data) >= room:
             yield b''.join([*pending, data[:room]])
             data = data[room:]

@@ -9,6 +9,8 @@ from typing import Any, TypeAlias
 import numpy as np
 from numpy.typing import NDArray
 
+from bosphorus.simulator.device_arrays import DeviceRows
+
 Vectors: TypeAlias = NDArray[np.floating[Any]]
 """Shape (n, d), one row per sender; float32 in training."""
 
@@ -50,6 +52,8 @@ def squared_norms(vectors: Vectors) -> Vector:
     >>> squared_norms(np.array([[3.0, 4.0], [0.0, 2.0]]))
     array([25.,  4.])
     """
+    if type(vectors) is DeviceRows:
+        return vectors.squared_norms()
     return np.asarray(np.matmul(vectors[:, None, :], vectors[:, :, None])[:, 0, 0])
 
 

@@ -10,6 +10,7 @@ from annotated_types import Ge, Gt, Lt
 from pydantic import Strict
 
 from bosphorus.simulator.aliases import Alias, accepts_aliases
+from bosphorus.simulator.device_arrays import DeviceArray
 from bosphorus.simulator.learning.arrays import Floats, freeze_array
 from bosphorus.simulator.learning.optimizers.optimizer import (
     FusedStep,
@@ -337,6 +338,13 @@ def _adam(lr: float, betas: tuple[float, float], eps: float, weight_decay: float
 
         shape, size = parameters.shape, parameters.shape[-1]
         weights = _next_corrections(state[2:], betas)
+        if type(gradient) is DeviceArray:  # the kernel's formula
+            mean = _average(state[0], gradient, betas[0])
+            squares = _average(state[1], gradient * gradient, betas[1])
+            step = mean / weights[0] / (np.sqrt(squares / weights[1]) + eps)
+            rate = learning_rate(lr, factor, parameters)
+            moved = parameters - rate * (step + weight_decay * parameters)
+            return moved, MomentsState(mean, squares, *weights)
         rates = np.full(weights[0].shape, learning_rate(lr, factor, parameters))
         # Numba treats read-only arrays as another type; freezing all of them avoids a second
         # compilation

@@ -146,6 +146,11 @@ def is_builtin_update(update: Update) -> bool:
     return 'inner' not in rule.options or is_builtin_update(rule.options['inner'])
 
 
+def has_device_version(update: Update) -> bool:
+    """Return whether an update computes with a `DeviceArray`. A plug-in's gets NumPy arrays."""
+    return is_builtin_update(update) or needs_module(update)
+
+
 def watch_optimizer(call: Callable[[], Any]) -> Any:
     """Wrap a plug-in optimizer so that it warns the first time it produces NaN or infinity.
 

@@ -7,6 +7,7 @@ from typing import Annotated, Any
 import numpy as np
 from annotated_types import Ge, Gt
 
+from bosphorus.simulator.device_arrays import takes_device_arrays
 from bosphorus.simulator.registry import Promises
 from bosphorus.simulator.robust.aggregation.context import Context
 from bosphorus.simulator.robust.aggregation.coordinatewise import median
@@ -21,6 +22,7 @@ def _flops(n: int, d: int, *, iterations: int = 1, **_: Any) -> float:
     return float(5 * n * d * iterations)
 
 
+@takes_device_arrays
 @rule(
     needs=Needs(2, 1),
     flops=_flops,

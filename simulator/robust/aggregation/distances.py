@@ -14,6 +14,7 @@ from collections.abc import Iterable, Iterator
 
 import numpy as np
 
+from bosphorus.simulator.device_arrays import DeviceRows
 from bosphorus.simulator.robust.arrays import Matrix, Vector, Vectors, column_blocks, squared_norms
 from bosphorus.simulator.robust.blocks import ColumnBlocks, Rows, are_long
 
@@ -67,6 +68,8 @@ def distances_to(vectors: Vectors, point: Vector) -> Vector:
     >>> distances_to(np.array([[3.0, 4.0], [0.0, 1.0]]), np.zeros(2))
     array([5., 1.])
     """
+    if type(vectors) is DeviceRows:
+        return np.sqrt(squared_norms(vectors - point))
     squares = np.zeros(len(vectors))
     for block in _shifted_blocks(vectors, point):
         squares += squared_norms(block)
@@ -118,9 +121,13 @@ def median_norm_index(vectors: Rows) -> int:
     The norms are estimated from evenly spaced coordinates.
     """
     step = max(1, len(vectors[0]) // SAMPLE)
-    is_stacked = isinstance(vectors, np.ndarray)
-    sampled = np.asarray(vectors)[:, ::step] if is_stacked else [row[::step] for row in vectors]
-    norms = squared_norms(np.ascontiguousarray(sampled))
+    if type(vectors) is DeviceRows:
+        sampled = vectors[:, ::step]
+    elif isinstance(vectors, np.ndarray):
+        sampled = np.ascontiguousarray(vectors[:, ::step])
+    else:
+        sampled = np.array([row[::step] for row in vectors])
+    norms = squared_norms(sampled)
     return int(norms.argsort(kind='stable')[len(norms) // 2])
 
 
@@ -135,6 +142,8 @@ def _shifted_blocks(vectors: Vectors, origin: Vector) -> Iterator[Vectors]:
 
 def _block_products(vectors: Rows, origin: Vector) -> Iterable[Vectors]:
     """Return the Gram matrix of each block of columns, after subtracting *origin*."""
+    if type(vectors) is DeviceRows:
+        return [vectors.products(origin)]
     if not are_long(vectors):
         return (block @ block.T for block in _shifted_blocks(np.asarray(vectors), origin))
 

@@ -8,6 +8,7 @@ from typing import Annotated
 import numpy as np
 from annotated_types import Ge
 
+from bosphorus.simulator.device_arrays import takes_device_arrays
 from bosphorus.simulator.diagnostics.messages import too_few_vectors
 from bosphorus.simulator.robust.aggregation.constants import krum_constant
 from bosphorus.simulator.robust.aggregation.costs import pair_flops, passes_per_vector
@@ -19,6 +20,7 @@ from bosphorus.simulator.robust.arrays import Indices, Matrix, Vector, Vectors
 KRUM = Needs(2, 3)
 
 
+@takes_device_arrays
 @rule(
     needs=KRUM,
     flops=pair_flops,
@@ -127,6 +129,7 @@ def _multi_krum_constant(n: int, *, f: int, keep: int | None = None) -> float | 
     return krum_constant(n, f=f) if keep is None or keep <= n - f - 2 else None
 
 
+@takes_device_arrays
 @rule(
     needs=KRUM,
     flops=pair_flops,

@@ -23,6 +23,7 @@ from zlib import crc32
 
 import numpy as np
 
+from bosphorus.simulator.device_arrays import DeviceArray
 from bosphorus.simulator.host.threads import core_count, is_worth_threads, map_in_threads
 from bosphorus.simulator.learning.arrays import Floats
 from bosphorus.simulator.learning.batches import Indices
@@ -395,6 +396,8 @@ def checksum_of(value: Any, start: int = 0) -> int:
     """
     if isinstance(value, np.ndarray | np.generic):
         return start if value.dtype.hasobject else _array_checksum(value, start)
+    if type(value) is DeviceArray:
+        value = value.checksum()
     if isinstance(value, int | float | str | slice):
         return crc32(repr(value).encode(), start)
     if isinstance(value, dict):

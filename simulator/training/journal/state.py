@@ -14,6 +14,7 @@ from typing import Any, NamedTuple, NoReturn
 
 import numpy as np
 
+from bosphorus.simulator.device_arrays import DeviceArray
 from bosphorus.simulator.training.journal.journal import Journal
 from bosphorus.simulator.training.journal.values import SKIPPED, UNTRACKED
 
@@ -167,6 +168,8 @@ def _copy_level(value: Any, copy_item: Callable[[Any], Any]) -> Any:
         return value
     if kind is np.ndarray and value.dtype.kind in 'biufc':
         return value.copy('K') if _is_mutable(value) else value
+    if kind is DeviceArray:  # a rule's previous result, which nothing modifies
+        return value
     if kind is dict:
         return {copy_item(key): copy_item(item) for key, item in value.items()}
     if kind is list:

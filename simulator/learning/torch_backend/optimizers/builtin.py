@@ -9,8 +9,6 @@ from __future__ import annotations
 from collections.abc import Callable, Sequence
 from typing import Any, NamedTuple
 
-import numpy as np
-
 from bosphorus.simulator.learning.optimizers.optimizer import State, Update, rule_of
 from bosphorus.simulator.learning.torch_backend.device import Device, Tensor
 from bosphorus.simulator.learning.torch_backend.optimizers.missing_gradients import (
@@ -29,7 +27,8 @@ class DeviceOptimizer(NamedTuple):
         ``(parameters, gradient, factor)``. Updates the flat parameters in place, and may overwrite
         the gradient.
     state : callable
-        Returns the parts of the current state as NumPy arrays.
+        Returns the parts of the current state as arrays, each where its initial value was. No step
+        may follow.
     """
 
     step: Callable[[Tensor, Tensor, float], object]
@@ -39,15 +38,17 @@ class DeviceOptimizer(NamedTuple):
 def on_device(update: Update, state: State, device: Device) -> DeviceOptimizer:
     """Return the device version of *update*. A plug-in's optimizer runs in NumPy."""
     if (rule := rule_of(update)) is None:
-        return _on_host(update, state, device)
+        return _on_arrays(update, state, device)
     return _RULES[rule.formula](state, device, **rule.options)
 
 
-def _on_host(update: Update, state: State, device: Device) -> DeviceOptimizer:
+def _on_arrays(update: Update, state: State, device: Device, like: Any = None) -> DeviceOptimizer:
+    """Call *update* itself, with arrays of the same type as *like*."""
+
     def step(parameters: Tensor, gradient: Tensor, factor: float) -> None:
         nonlocal state
-        before = device.array(parameters.clone())
-        moved, state = update(device.array(gradient), state, before, factor)
+        before = device.result(parameters.clone(), like)
+        moved, state = update(device.result(gradient, like), state, before, factor)
         device.upload(moved, parameters)
 
     return DeviceOptimizer(step, lambda: state)
@@ -73,7 +74,7 @@ def sgd(
             gradient = gradient.add_(velocity, alpha=momentum) if nesterov else velocity
         parameters.add_(gradient, alpha=-lr * factor)
 
-    return DeviceOptimizer(step, lambda: [*map(device.array, buffers)])
+    return DeviceOptimizer(step, lambda: [*map(device.result, buffers, state)])
 
 
 def rmsprop(
@@ -86,7 +87,7 @@ def rmsprop(
         squares.mul_(decay).addcmul_(gradient, gradient, value=weight)
         parameters.addcdiv_(gradient, squares.sqrt().add_(eps), value=-lr * factor)
 
-    return DeviceOptimizer(step, lambda: [device.array(squares)])
+    return DeviceOptimizer(step, lambda: [device.result(squares, state[0])])
 
 
 def adam(
@@ -112,7 +113,7 @@ def adam(
             parameters.mul_(1 - lr * factor * weight_decay)
         parameters.addcdiv_(mean, size, value=-lr * factor * root / weights[0].item())
 
-    return DeviceOptimizer(step, lambda: [device.array(mean), device.array(squares), *weights])
+    return DeviceOptimizer(step, lambda: [*map(device.result, (mean, squares), state), *weights])
 
 
 def yogi(
@@ -127,7 +128,7 @@ def yogi(
         squares.addcmul_(squared, (squares - squared).sign_(), value=betas[1] - 1)
         parameters.addcdiv_(mean, squares.sqrt().add_(eps), value=-lr * factor)
 
-    return DeviceOptimizer(step, lambda: [device.array(mean), device.array(squares)])
+    return DeviceOptimizer(step, lambda: [*map(device.result, (mean, squares), state)])
 
 
 def extended(
@@ -146,7 +147,7 @@ def extended(
     """Another optimizer with gradient corrections, a proximal term and frozen layers."""
     count = correction + drift + sums_gradients + 2 * proximal
     sums = slice(correction + drift, correction + drift + sums_gradients)  # one extra or none
-    extras = [device.tensor(np.asarray(part, np.float32)) for part in state[:count]]
+    extras = [*map(device.floats, state[:count])]
     optimizer = on_device(inner, inner_type(*state[count:]), device)
 
     def step(parameters: Tensor, gradient: Tensor, factor: float) -> None:
@@ -169,7 +170,7 @@ def extended(
 
     def current_state() -> Sequence[Any]:
         parts = [*state[:count], *optimizer.state()]
-        parts[sums] = map(device.array, extras[sums])
+        parts[sums] = map(device.result, extras[sums], state[sums])
         return parts
 
     return DeviceOptimizer(step, current_state)
@@ -198,10 +199,11 @@ def max_norm(
 def skipping(
     state: State, device: Device, *, inner: Update, exact: Any, optional: OptionalGradients
 ) -> DeviceOptimizer:
-    """Another optimizer, which continues in NumPy once a parameter has no gradient."""
-    on_host = bool(lagging(state))
-    if on_host:
-        optimizer = _on_host(exact.update, state, device)
+    """Another optimizer, which continues on arrays once a parameter has no gradient."""
+    like = state[0] if state else device.empty_array
+    is_exact = bool(lagging(state))
+    if is_exact:
+        optimizer = _on_arrays(exact.update, state, device, like)
     else:
         optimizer = on_device(inner, shared_state(state), device)
 
@@ -210,9 +212,10 @@ def skipping(
         return [*parts, *state[len(parts) :]]
 
     def step(parameters: Tensor, gradient: Tensor, factor: float) -> None:
-        nonlocal optimizer, on_host
-        if not on_host and optional.missing(gradient):
-            optimizer, on_host = _on_host(exact.update, type(state)(*current_state()), device), True
+        nonlocal optimizer, is_exact
+        if not is_exact and optional.missing(gradient):
+            optimizer = _on_arrays(exact.update, type(state)(*current_state()), device, like)
+            is_exact = True
         optimizer.step(parameters, gradient, factor)
 
     return DeviceOptimizer(step, current_state)

@@ -9,8 +9,6 @@ from __future__ import annotations
 import weakref
 from typing import Any
 
-import numpy as np
-
 from bosphorus.simulator.diagnostics.errors import DataError
 from bosphorus.simulator.host.process import reproducible_torch
 from bosphorus.simulator.learning.arrays import Floats
@@ -94,9 +92,9 @@ class TorchUpdate:
         session = self.session(state)
         self.for_part(0, parameters.shape[-1])
         device = session.device
-        moved = device.tensor(np.asarray(parameters, np.float32))
-        session.step(moved, device.tensor(np.asarray(gradient, np.float32)), float(factor))
-        return device.array(moved), session.state()
+        moved = device.floats(parameters)
+        session.step(moved, device.floats(gradient), float(factor))
+        return device.result(moved, parameters), session.state()
 
     @reproducible_torch()
     def evaluation_weights(self, parameters: Floats, state: State) -> Floats:
@@ -105,8 +103,8 @@ class TorchUpdate:
         *state* may be that of a wrapper, which ends with the parts of the `TorchState`.
         """
         session = self.session(state[-len(TorchState._fields) :])
-        weights = session.device.tensor(np.asarray(parameters, np.float32))
-        return session.device.array(session.evaluation_weights(weights))
+        weights = session.evaluation_weights(session.device.floats(parameters))
+        return session.device.result(weights, parameters)
 
     def for_part(self, start: int, length: int) -> Optimizer:
         """Raise a `DataError` unless the part is the whole vector."""

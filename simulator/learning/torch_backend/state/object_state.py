@@ -385,7 +385,9 @@ class ObjectState:
             references.append(_load_own)
         layout = np.frombuffer(pickle.dumps((table, pickled)), np.uint8)
         kept = np.fromiter(map(_copy_if_list, references), object if references else float)
-        return Saved(self._device.array(torch.cat(parts)), layout, kept)
+        values = torch.cat(parts)
+        like = self._device.empty_array if len(values) else None
+        return Saved(self._device.result(values, like), layout, kept)
 
     def _tensors(self, table: list[Any], values: Floats) -> list[Tensor]:
         sizes = [0 if raw else size for _, size, raw, _ in table]

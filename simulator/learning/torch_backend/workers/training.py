@@ -136,7 +136,10 @@ class TrainingLoop:
                         gradient = None
         if optimizer is not None and state:
             state = type(state)(*map(freeze_array, optimizer.state()))
-        value = device.array(gradient) if optimizer is None else device.copied_array(replica.vector)
+        if optimizer is None:
+            value = device.result(gradient, request.parameters)
+        else:
+            value = device.copied_result(replica.vector, request.parameters)
         turn.has_loss |= bool(losses)
         mean_loss = self._mean(losses).item() if losses else 0.0
         remains = (1 - self.behavior.momentum) ** (len(request.batches) * len(passes))
@@ -181,7 +184,8 @@ class TrainingLoop:
         if request.function is not None:
             return request.function.seed + turn.position.steps + step
         place = turn.worker, turn.position.steps + step
-        return seed_of(np.concatenate([place, request.batches[step], request.parameters[-8:]]))
+        weights = np.asarray(request.parameters[-8:])
+        return seed_of(np.concatenate([place, request.batches[step], weights]))
 
     def _batches(self, batches: Indices, load: LoadBatches) -> Iterator[_Batch]:
         """Yield the batch of each step. The samples are uploaded in large blocks."""

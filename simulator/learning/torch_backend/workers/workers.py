@@ -10,6 +10,7 @@ from typing import TYPE_CHECKING, Any
 
 import numpy as np
 
+from bosphorus.simulator.device_arrays import DeviceArray
 from bosphorus.simulator.diagnostics.notices import collect_warnings
 from bosphorus.simulator.host.process import reproducible_torch
 from bosphorus.simulator.host.torch_internals import global_hooks
@@ -255,10 +256,9 @@ class Workers:
                 return self._scratch_module(stack, state, *model).requires_grad_(False)
             if isinstance(value, TensorSlot):
                 value = arrays[value.position].reshape(value.shape)
-            if not isinstance(value, np.ndarray) or value.dtype.kind not in 'biuf':
+            if not isinstance(value, np.ndarray | DeviceArray) or value.dtype.kind not in 'biuf':
                 return value
-            is_float = value.dtype.kind == 'f'
-            return self._device.tensor(np.asarray(value, np.float32 if is_float else None))
+            return (self._device.floats if value.dtype.kind == 'f' else self._device.tensor)(value)
 
         return {name: map_leaves(convert, value) for name, value in function.given.items()}
 
@@ -298,8 +298,8 @@ class Workers:
         kept = self._device.kept_model(parameters)
         if kept is not None and vector.equal(kept):  # comparing on the GPU saves a download
             return None
-        weights = self._device.array(vector)
-        is_written = np.count_nonzero(weights != parameters) and np.isfinite(weights).all()
+        weights = self._device.result(vector.detach(), parameters)  # it only lives until the return
+        is_written = (weights != parameters).any() and np.isfinite(weights).all()
         return weights - parameters if is_written else None
 
     def steps_on_own_module(self, update: Update, *, is_gradient: bool) -> bool:
@@ -327,10 +327,11 @@ class Workers:
             if turn.state and turn.state.has_edited_optimizer:
                 state = _optimizer_in(turn.state)
             state = TorchState(np.array(turn.position), *state[1:])
+        seed = seed_of(np.append(np.asarray(gradient[-8:]), turn.position.steps))
         with (
             self._own_copy(turn, parameters, statistics) as copy,
             in_round(turn.position.rounds + 1),
-            seeded(seed_of(np.append(gradient[-8:], turn.position.steps))),  # equal on replicas
+            seeded(seed),  # equal on replicas
         ):
             if is_gradient:
                 parts = self._step(copy, turn, update, state, parameters, gradient, factor)
@@ -343,7 +344,7 @@ class Workers:
             copy.end_batch()
             parts = (is_torch and copy.edited_optimizer()) or parts
             moved, *parts = self._deduplicated(
-                self._device.copied_array(copy.replica.vector), *parts
+                self._device.copied_result(copy.replica.vector, parameters), *parts
             )
             turn.state = copy.save()._replace(optimizer=TorchState(*parts) if is_torch else None)
             return moved, type(state)(*parts), copy.replica.statistics()
@@ -376,7 +377,8 @@ class Workers:
             self._loop.optimize(copy, optimizer, self._device.tensor(gradient), factor, missing)
         parts = optimizer.state()
         if is_pure:
-            self._latest_step = inputs, (self._device.copied_array(replica.vector), *parts)
+            moved = self._device.copied_result(replica.vector, parameters)
+            self._latest_step = inputs, (moved, *parts)
         return parts
 
     def _deduplicated(self, *arrays: Any) -> Sequence[Any]:

@@ -6,6 +6,7 @@ import numpy as np
 
 from bosphorus.simulator.compression import Floats as FloatFormat
 from bosphorus.simulator.compression import Form
+from bosphorus.simulator.device_arrays import takes_device_arrays
 from bosphorus.simulator.diagnostics.notices import warn
 from bosphorus.simulator.learning.arrays import Floats
 from bosphorus.simulator.training.journal.marks import pure, warning
@@ -16,6 +17,7 @@ OVERFLOWED = (
 )
 
 
+@takes_device_arrays
 @pure
 def saturate(form: Form | None, vector: Floats) -> Floats:
     """Clip the finite entries of an attack vector to the largest value that *form* can carry.
@@ -33,6 +35,7 @@ def saturate(form: Form | None, vector: Floats) -> Floats:
     return np.where(np.isfinite(vector), vector.clip(-numbers.largest, numbers.largest), vector)
 
 
+@takes_device_arrays
 @warning
 def warn_if_overflowed(sent: Floats, decoded: Floats) -> Floats:
     """Return a decoded attack vector, with a warning if compression has made it non-finite."""

@@ -12,6 +12,7 @@ import numpy as np
 
 from bosphorus.simulator.collectives.hierarchy import Levels, with_outer_schedules
 from bosphorus.simulator.collectives.timed import Call, Group
+from bosphorus.simulator.device_arrays import takes_device_arrays
 from bosphorus.simulator.diagnostics.messages import no_effect
 from bosphorus.simulator.diagnostics.notices import warn
 from bosphorus.simulator.learning.arrays import Floats
@@ -194,6 +195,7 @@ def create_exchange(
     return exchange_of(context, members, length)
 
 
+@takes_device_arrays
 @pure
 def _total(*vectors: Floats) -> Floats:
     return sum(vectors[1:], vectors[0])

@@ -13,7 +13,7 @@ from typing import TYPE_CHECKING, Any
 
 from bosphorus.simulator.diagnostics.notices import warn
 from bosphorus.simulator.learning import Optimizer
-from bosphorus.simulator.learning.optimizers.optimizer import Position
+from bosphorus.simulator.learning.optimizers.optimizer import Position, has_device_version
 from bosphorus.simulator.learning.requests import Turn
 from bosphorus.simulator.training.experiment import Experiment
 from bosphorus.simulator.training.journal.marks import Skippable
@@ -39,6 +39,10 @@ class _OptimizerStep(Skippable):
     factor: float
     is_gradient: bool
     user_code = 'optimizer'
+
+    @property
+    def takes_device_arrays(self) -> bool:
+        return has_device_version(self.optimizer.update)
 
     def __call__(
         self, start: Any, gradient: Any, previous: Any, statistics: Any, module: Any

@@ -8,6 +8,7 @@ from typing import Any, NamedTuple, NoReturn
 
 import numpy as np
 
+from bosphorus.simulator.device_arrays import takes_device_arrays
 from bosphorus.simulator.diagnostics.errors import AlgorithmError
 from bosphorus.simulator.learning import Optimizer
 from bosphorus.simulator.learning.arrays import Floats
@@ -99,12 +100,14 @@ def _with_arrays(state: State, indices: tuple[int, ...], arrays: Any) -> State:
     return type(state)(*parts.values()) if indices else state
 
 
+@takes_device_arrays
 @pure
 def _rest_of(stepped: Stepped, indices: tuple[int, ...]) -> Stepped:
     state = _with_arrays(stepped.state, indices, [None] * len(indices))
     return Stepped(np.empty(0, np.float32), state)
 
 
+@takes_device_arrays
 @pure
 def _as_stepped(rest: Stepped, indices: tuple[int, ...], *arrays: Floats) -> Stepped:
     return rest._replace(state=_with_arrays(rest.state, indices, arrays))

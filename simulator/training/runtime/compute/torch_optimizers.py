@@ -9,6 +9,7 @@ from typing import Any
 
 import numpy as np
 
+from bosphorus.simulator.device_arrays import takes_device_arrays
 from bosphorus.simulator.learning import Learning, Optimizer, freeze_array
 from bosphorus.simulator.learning.arrays import Floats
 from bosphorus.simulator.learning.optimizers.optimizer import Position, module_update
@@ -82,6 +83,7 @@ class EvaluationModels:
 def _evaluating(optimizer: Optimizer) -> Callable[[Floats, Stepped], Floats]:
     update = module_update(optimizer.update)
 
+    @takes_device_arrays
     def weights(parameters: Floats, stepped: Stepped) -> Floats:
         result: Floats = update.evaluation_weights(parameters, stepped.state)
         return freeze_array(result)

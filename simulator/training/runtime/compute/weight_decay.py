@@ -8,6 +8,7 @@ from __future__ import annotations
 
 from functools import partial
 
+from bosphorus.simulator.device_arrays import takes_device_arrays
 from bosphorus.simulator.learning.arrays import Floats
 from bosphorus.simulator.signatures import Choice
 from bosphorus.simulator.training.journal.marks import pure
@@ -49,6 +50,7 @@ class EarlyWeightDecay:
         return self._graph.derive(self._subtract, gradient, model, like=gradient)
 
 
+@takes_device_arrays
 @pure
 def _add_decay(coefficient: float, gradient: Floats, model: Floats) -> Floats:
     return gradient + coefficient * model

@@ -37,6 +37,7 @@ class WeightedSum:
 
     weights: tuple[float, ...]
     resume_mark = PURE
+    takes_device_arrays = True
 
     def __call__(self, *vectors: Floats) -> Floats:
         """Return the weighted sum."""
@@ -49,6 +50,7 @@ class LinearCombination:
 
     expression: Expression
     resume_mark = PURE
+    takes_device_arrays = True
 
     def __call__(self, *operands: Any) -> Any:
         """Return the value of the expression."""

@@ -16,6 +16,7 @@ from typing import IO, Any
 
 import numpy as np
 
+from bosphorus.simulator.device_arrays import DeviceArray
 from bosphorus.simulator.learning.arrays import Floats
 from bosphorus.simulator.training.progress.monitors import Monitor
 from bosphorus.simulator.training.runtime.execution.state import NodeState
@@ -100,17 +101,25 @@ class IdleClients(Monitor):
         self._in_memory = dict.fromkeys(idle[excess:]) | active
 
     def _offload(self, node: NodeState) -> None:
-        try:
-            for vector in held_vectors(node, self._generators_of(node)):
-                if vector.status == DONE:
-                    vector.result = self._offloaded(vector.result)
-        except OSError:  # for example, the disk is full; keep everything in memory
-            self._file = None
+        for vector in held_vectors(node, self._generators_of(node)):
+            if vector.status == DONE:
+                vector.result = self._offloaded(vector.result)
+
+    def _stored(self, array: Floats) -> Floats:
+        if self._file and array.shape == (self._parameters,) and array.itemsize <= 4:
+            try:
+                return self._file.store(array)
+            except OSError:  # for example, the disk is full; keep everything in memory
+                self._file = None
+        return array
 
     def _offloaded(self, value: Any) -> Any:
-        if isinstance(value, np.ndarray):
-            is_model_sized = value.shape == (self._parameters,) and value.itemsize <= 4
-            return self._file.store(value) if self._file and is_model_sized else value
+        if type(value) is DeviceArray:  # it stays on the device for as long as it fits there
+            value.storage.offload = self._stored
+            if value.storage.tensor is None:
+                value.storage.leave_device()
+        elif isinstance(value, np.ndarray):
+            return self._stored(value)
         if isinstance(value, ExtendedState):
             return ExtendedState(*map(self._offloaded, value))
         if isinstance(value, tuple) and hasattr(value, '_fields'):  # optimizer or compressor state

@@ -8,6 +8,7 @@ from weakref import ref
 
 import numpy as np
 
+from bosphorus.simulator.device_arrays import takes_device_arrays
 from bosphorus.simulator.diagnostics.notices import warn
 from bosphorus.simulator.learning.arrays import Floats
 from bosphorus.simulator.robust.arrays import Indices
@@ -57,6 +58,7 @@ class Selection:
         if self._has_run and self._mask is not None and (mask := self._mask()) is not None:
             mask.operands = ()
 
+    @takes_device_arrays
     def _read_mask(self, count: int, *_aggregate: Floats, is_per_slice: bool) -> Floats:
         if self._rows is None:
             return np.full(count, np.nan, np.float32)

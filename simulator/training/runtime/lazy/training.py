@@ -9,9 +9,11 @@ from typing import Any
 
 import numpy as np
 
+from bosphorus.simulator.device_arrays import takes_device_arrays
 from bosphorus.simulator.learning import GradientPool, freeze_array
 from bosphorus.simulator.learning.arrays import Floats
 from bosphorus.simulator.learning.optimizers.optimizer import (
+    has_device_version,
     is_builtin_update,
     needs_module,
     rule_of,
@@ -75,6 +77,11 @@ class Training(Batched, Skippable):
         """Whether the optimizer is known to have no hidden state, and to issue no warnings."""
         return self.kind.optimizer is GRADIENT or rule_of(self.kind.optimizer.update) is not None
 
+    @property
+    def takes_device_arrays(self) -> bool:
+        """Whether no plug-in's optimizer gets the vectors."""
+        return self.kind.optimizer is GRADIENT or has_device_version(self.kind.optimizer.update)
+
     def group_size(self, vectors: Sequence[Vector]) -> int:
         """Return the number of consecutive requests whose rounding depends on each other."""
         return self.pool.group_size(self.kind, len(vectors))
@@ -136,6 +143,8 @@ class Training(Batched, Skippable):
             [operand.result if type(operand) is Vector else operand for operand in vector.operands]
             for vector in vectors
         ]
+        if vectors[0].graph.memory is not None:
+            rows = [*map(Vector.placed, vectors, rows)]
         self._started = self._begin(rows, among_others=True)
 
     def _begin(
@@ -227,6 +236,7 @@ def _fixed_update(worker: int, length: int) -> Floats:
     return freeze_array(np.random.default_rng(worker).normal(0, 1e-3, length).astype(np.float32))
 
 
+@takes_device_arrays
 @pure
 def statistics_after_training(before: Floats, contribution: Contribution, *_: Any) -> Floats:
     """Return the batch normalization statistics after a gradient computation or local training.

@@ -22,7 +22,12 @@ from bosphorus.simulator.training.runtime.lazy.origins import (
     PacketStream,
     Span,
 )
-from bosphorus.simulator.training.runtime.lazy.vectors import Vector, check_vector, reject_work
+from bosphorus.simulator.training.runtime.lazy.vectors import (
+    Vector,
+    check_vector,
+    reject_work,
+    unchanged,
+)
 
 
 class Marker(NamedTuple):
@@ -103,7 +108,7 @@ def without_marker(method: str, vector: Vector) -> Vector:
             f'node.{method} does not support `compressed` or `exact`. Use `node.all_gather` and '
             '`node.aggregate`, or pass the vector itself.'
         )
-    return vector.graph.derive(np.asarray, vector, like=vector, pure=False)
+    return vector.graph.derive(unchanged, vector, like=vector, pure=False)
 
 
 @dataclass(eq=False)

@@ -11,6 +11,7 @@ import numpy as np
 from bosphorus.simulator.compression import Compressor, Factors, Packet
 from bosphorus.simulator.compression.feedback import scale_residual
 from bosphorus.simulator.compression.masks import SharedMask
+from bosphorus.simulator.device_arrays import takes_device_arrays
 from bosphorus.simulator.diagnostics.notices import warn
 from bosphorus.simulator.training.experiment import Experiment
 from bosphorus.simulator.training.journal.journal import observe
@@ -295,16 +296,19 @@ def residual_ratio(previous: float | None, current: float | None) -> float:
     return previous / current if previous is not None and current else 1.0
 
 
+@takes_device_arrays
 @pure
 def _rescaled(packed: Packed, ratio: float) -> Packed:
     return packed._replace(state=scale_residual(packed.state, ratio))
 
 
+@takes_device_arrays
 @pure
 def _without_packet(packed: Packed) -> Packed:
     return packed._replace(packet=Packet(EMPTY, 0))
 
 
+@takes_device_arrays
 @pure
 def _decoded(packed: Packed) -> Any:
     return packed.packet.vector

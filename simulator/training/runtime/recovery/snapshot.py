@@ -8,6 +8,7 @@ from typing import Any, NamedTuple
 
 import numpy as np
 
+from bosphorus.simulator.device_arrays import DeviceArray
 from bosphorus.simulator.training.journal.journal import observe
 from bosphorus.simulator.training.runtime.execution.state import ModuleHistory, NodeState
 from bosphorus.simulator.training.runtime.lazy.optimizers import Stepped
@@ -80,4 +81,5 @@ def elements_of(state: Any) -> int:
         state = tuple(state.values())
     if isinstance(state, tuple | list):
         return sum(map(elements_of, state))
-    return np.size(state) if isinstance(state, np.ndarray | int | float | np.number) else 0
+    is_numeric = isinstance(state, np.ndarray | DeviceArray | int | float | np.number)
+    return np.size(state) if is_numeric else 0

@@ -12,7 +12,7 @@ import numpy as np
 from bosphorus.simulator.learning.arrays import DIVERGENCE, Floats
 from bosphorus.simulator.signatures import Choice
 from bosphorus.simulator.training.progress.scoreboard import Scoreboard
-from bosphorus.simulator.training.runtime.lazy.vectors import Vector
+from bosphorus.simulator.training.runtime.lazy.vectors import Vector, value_in_place
 
 Weights = Floats | Sequence[float] | None
 
@@ -51,13 +51,14 @@ class SparseGain:
 @DIVERGENCE
 def _gain_along_mean(aggregate: Vector, vectors: Sequence[Vector], weights: Weights) -> float:
     factors = np.ones(len(vectors)) if weights is None else np.array(weights, float)
-    total = np.zeros(len(aggregate))
+    result = value_in_place(aggregate)
+    total = np.zeros_like(result, np.float64)
     for vector, factor in zip(vectors, factors, strict=True):
-        total += factor * vector.value
+        total += factor * value_in_place(vector)
     squared_norm = np.square(total).sum()
     if not squared_norm:
         return np.nan
-    return float(factors.sum() * (aggregate.value * total).sum() / squared_norm)
+    return float(factors.sum() * (result * total).sum() / squared_norm)
 
 
 def momentum_gain(stages: Sequence[Choice], sent_fraction: float) -> float:
