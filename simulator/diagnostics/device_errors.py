@@ -32,6 +32,15 @@ def is_out_of_gpu_memory(error: BaseException | None) -> bool:
     return False
 
 
+def lacks_deterministic_kernel(error: BaseException | None) -> bool:
+    """Return whether PyTorch's deterministic mode has caused *error*."""
+    while error is not None:
+        if isinstance(error, RuntimeError) and 'use_deterministic_algorithms' in str(error):
+            return True
+        error = error.__cause__
+    return False
+
+
 def is_out_of_host_memory(error: BaseException) -> bool:
     """Return whether *error* is a `MemoryError`, or what PyTorch raises in its place."""
     if isinstance(error, ImportError) and error.__context__ is not None:

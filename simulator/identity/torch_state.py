@@ -17,7 +17,7 @@ _PATCHABLE_MODULES = ('torch', 'torch.nn', 'torch.nn.functional', 'torch.nn.init
 
 
 def torch_state() -> str:
-    """Return a hash of autocast, global hooks and patches, or '' if PyTorch is as installed."""
+    """Return a hash of the default dtype, global hooks and patches, or '' if there are none."""
     torch = sys.modules.get('torch')
     if torch is None or not hasattr(torch, 'optim'):
         return ''
@@ -27,12 +27,6 @@ def torch_state() -> str:
 
 
 def _settings(torch: Any) -> Iterator[tuple[str, Any]]:
-    if hasattr(torch, 'get_autocast_dtype'):
-        for device in filter(torch.is_autocast_enabled, ('cpu', 'cuda')):
-            yield f'autocast {device}', torch.get_autocast_dtype(device)
-    elif torch.is_autocast_cpu_enabled() or torch.is_autocast_enabled():  # before PyTorch 2.4
-        enabled = torch.is_autocast_cpu_enabled(), torch.is_autocast_enabled()
-        yield 'autocast', (*enabled, torch.get_autocast_cpu_dtype(), torch.get_autocast_gpu_dtype())
     if torch.get_default_dtype() != torch.float32:
         yield 'default dtype', torch.get_default_dtype()
 

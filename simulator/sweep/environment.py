@@ -26,7 +26,7 @@ class Environment(NamedTuple):
         For each plug-in source, the digest of each component. A digest covers the component's
         code and the versions of the libraries it imports.
     torch_state : str
-        A hash of autocast, global hooks and patches of PyTorch, if there are any.
+        A hash of the default dtype, global hooks and patches of PyTorch, if there are any.
     """
 
     versions: str

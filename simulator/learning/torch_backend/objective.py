@@ -94,10 +94,12 @@ class Objective:
             return functional.binary_cross_entropy_with_logits(logits[..., 0], targets.float())
         return cross_entropy(logits, targets)
 
-    def of(self, module: Any, samples: Samples) -> Tensor:
-        """Return the loss of *module* in a trial pass on the CPU."""
-        outputs = self._inputs.run(module, samples)
-        return self(outputs, to_tensor(convert_targets(samples.targets)))
+    def of(
+        self, module: Any, samples: Samples, upload: Callable[..., Tensor] = to_tensor
+    ) -> Tensor:
+        """Return the loss of *module* in a trial pass, by default on the CPU."""
+        outputs = self._inputs.run(module, samples, upload)
+        return self(outputs, upload(convert_targets(samples.targets)))
 
     def arguments(self, outputs: Any, targets: Tensor) -> tuple[Any, Tensor]:
         """Return the outputs and targets in the form that the user's functions were written for."""
@@ -108,12 +110,17 @@ class Objective:
             targets = targets[..., 0]
         if task.target_shape and dataset is not None and dataset.forms is not None:
             targets = targets.to(getattr(self._torch, dataset.forms[1].dtype))
-        return outputs if self._takes_raw_outputs else logits_of(outputs), targets
+        return self._widened(outputs if self._takes_raw_outputs else logits_of(outputs)), targets
 
     def predictions(self, outputs: Any) -> Tensor:
         """Return the logits or regression outputs, with at least one axis besides the batch."""
-        logits = logits_of(outputs)
+        logits = self._widened(logits_of(outputs))
         return logits[:, None] if logits.ndim == 1 else logits
+
+    def _widened(self, outputs: Any) -> Any:
+        """Convert the 16-bit outputs of a module's own autocast, whose loss would be as coarse."""
+        is_narrow = getattr(outputs, 'dtype', None) in (self._torch.bfloat16, self._torch.float16)
+        return outputs.float() if is_narrow else outputs
 
     def _check_loss(self, outputs: Any, targets: Tensor) -> None:
         with warnings.catch_warnings(record=True) as caught:

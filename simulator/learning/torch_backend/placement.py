@@ -29,6 +29,7 @@ from bosphorus.simulator.learning.torch_backend.state.references import reachabl
 _AUGMENTED = ('add', 'sub', 'mul', 'div', 'truediv', 'floordiv', 'mod', 'pow', 'and', 'or', 'xor')
 _WRITING_OPERATORS = {'__setitem__', *(f'__i{name}__' for name in _AUGMENTED)}
 _UPDATING_STATISTICS = ('batch_norm', 'instance_norm')
+_OF_PROBABILITIES = frozenset({'binary_cross_entropy', 'bernoulli', 'multinomial'})
 _CONVERSIONS = ('numpy', '__array__')
 
 
@@ -118,6 +119,8 @@ def _mode_class() -> Any:
             name = getattr(function, '__name__', '')
             if _RULES.converts and name in _CONVERSIONS:
                 return function(arguments[0].cpu(), *arguments[1:], **options)
+            if name in _OF_PROBABILITIES:
+                _raise_as_on_cpu(function, arguments, options)
             if updates_each(name) and _has_mixed_lists(arguments):
                 return _call_per_item(function, arguments, options)
             return _call(function, arguments, options)
@@ -133,6 +136,18 @@ def _call(function: Any, arguments: Any, options: dict[str, Any]) -> Any:
         if is_out_of_gpu_memory(error) or not _is_mixed(function, arguments, options):
             raise
     return _call_on_one_device(function, arguments, options)
+
+
+def _raise_as_on_cpu(function: Any, arguments: Any, options: dict[str, Any]) -> None:
+    """Let the CPU reject the probabilities of a diverged run.
+
+    CUDA checks them with an assertion, after which the process cannot use the GPU again.
+    """
+    probabilities, *_ = _tensors_in((arguments, options))
+    if not (probabilities.is_cpu or probabilities.isfinite().all()):
+        to_cpu = lambda value: value.detach().cpu() if hasattr(value, 'is_cpu') else value
+        arguments, options = tree_map(to_cpu, (arguments, options))
+        function(*arguments, **options)
 
 
 def _has_mixed_lists(arguments: Any) -> bool:

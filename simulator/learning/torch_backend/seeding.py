@@ -18,7 +18,9 @@ from bosphorus.simulator.host.process import process_wide
 from bosphorus.simulator.learning.arrays import Floats
 
 _NUMPY: Any = np.random
-_IN_USE = RLock()
+GLOBAL_STATE = RLock()
+"""Held while a thread uses the global generators, or has changed a setting of all threads."""
+
 _TWISTER_STATE = ctypes.c_uint32 * 625  # the 624 words of MT19937, and its position
 
 
@@ -28,7 +30,7 @@ def preserved_generators() -> Iterator[None]:
 
     All threads share these generators, so only one thread at a time can be inside such a block.
     """
-    with _IN_USE, restoring_generators():
+    with GLOBAL_STATE, restoring_generators():
         yield
 
 

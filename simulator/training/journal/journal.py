@@ -120,6 +120,8 @@ class Journal:
         Why the run cannot be resumed. It remains set if a program catches the exception.
     on_replayed : callable
         Called when the replay has been verified, with the bookmark that this run would have had.
+    is_deterministic : callable
+        Returns whether the device has computed all steps so far with deterministic kernels.
     trainings, trained_samples : int
         The number of training requests so far, and their total number of samples.
     trained_workers : set of int
@@ -153,6 +155,7 @@ class Journal:
         self.is_replaying = self.has_skipped = bookmark.steps > 0
         self.failure = ''
         self.on_replayed: Callable[[Bookmark], None] = lambda _: None
+        self.is_deterministic: Callable[[], bool] = lambda: True
         self.undeclared: dict[str, Choice] = {}
         self.trainings = 0
         self.trained_samples = 0
@@ -250,8 +253,12 @@ class Journal:
     def witness(self, kind: str, results: Any, operands: Mapping[int, Any]) -> None:
         """Complete a step that has called user code of some *kind*, instead of `advance`.
 
-        A replay computes the latest such step again, and compares the *results*.
+        A replay computes the latest such step again, and compares the *results*, unless a kernel
+        may have varied them.
         """
+        if not (self.is_replaying or self.is_deterministic()):
+            self.advance()
+            return
         step, checksum = self._position[0], checksum_of(results)
         if self._expected_results.get(step, checksum) != checksum:
             self.fail(

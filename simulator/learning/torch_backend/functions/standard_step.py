@@ -2,13 +2,16 @@
 
 from __future__ import annotations
 
+from collections.abc import Callable
 from typing import Any, NamedTuple
 
 import numpy as np
 
 from bosphorus.simulator.learning.data.dataset import Samples
 from bosphorus.simulator.learning.models.gradient_cost import PASSES_PER_GRADIENT
+from bosphorus.simulator.learning.torch_backend.device import Tensor
 from bosphorus.simulator.learning.torch_backend.flops.counter import FlopCounter
+from bosphorus.simulator.learning.torch_backend.inputs import to_tensor
 from bosphorus.simulator.learning.torch_backend.preparation.inspection import Behavior
 from bosphorus.simulator.learning.torch_backend.preparation.template import Template
 from bosphorus.simulator.learning.torch_backend.rounds import in_round
@@ -57,7 +60,13 @@ def count_initial_step(template: Template, behavior: Behavior, samples: Samples)
         return count_step(template, behavior, module, samples)
 
 
-def count_step(template: Template, behavior: Behavior, module: Any, samples: Samples) -> int:
+def count_step(
+    template: Template,
+    behavior: Behavior,
+    module: Any,
+    samples: Samples,
+    upload: Callable[..., Tensor] = to_tensor,
+) -> int:
     """Return the FLOPs of a forward and a backward pass of *module* with the scenario's loss."""
     import torch
 
@@ -65,7 +74,7 @@ def count_step(template: Template, behavior: Behavior, module: Any, samples: Sam
         samples = Samples(*(np.repeat(part, 2, axis=0) for part in samples))
     objective = template.objective()
     with torch.enable_grad(), FlopCounter(rounds_up=rounds_up(behavior)) as counter:
-        loss = objective.of(module, samples)
+        loss = objective.of(module, samples, upload)
         if loss is not None and loss.requires_grad:
             loss.backward()
         module.zero_grad()

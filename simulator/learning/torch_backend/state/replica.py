@@ -8,7 +8,13 @@ from typing import Any
 
 import numpy as np
 
-from bosphorus.simulator.host.torch_internals import BUFFERS, GRADIENT_HOOKS, add_to_each
+from bosphorus.simulator.host.torch_internals import (
+    BUFFERS,
+    GRADIENT_HOOKS,
+    add_to_each,
+    data_address,
+    replace_values,
+)
 from bosphorus.simulator.learning.arrays import Floats
 from bosphorus.simulator.learning.models.model import Array
 from bosphorus.simulator.learning.torch_backend.device import Device, Tensor
@@ -19,6 +25,8 @@ from bosphorus.simulator.learning.torch_backend.optimizers.schedulers import (
 from bosphorus.simulator.learning.torch_backend.placement import move_module
 from bosphorus.simulator.learning.torch_backend.state.object_state import ObjectState
 from bosphorus.simulator.learning.torch_backend.tensors import (
+    ROLE,
+    copy_values,
     is_unused_counter,
     locate,
     owner_of,
@@ -53,6 +61,8 @@ class Replica:
     objects: ObjectState
 
     def __init__(self, module: Any, statistics: Mapping[str, Array], device: Device):
+        if device.is_gpu:
+            _share_frozen(module, device)
         self.module, self._device = move_module(module, device.place), device
         torch = device.torch
         trainable = parameters_of(module, trainable=True)
@@ -154,6 +164,24 @@ class Replica:
             for leaf, view in zip(self.leaves, self._views, strict=True):
                 view.copy_(leaf.detach())
                 leaf.data = view
+
+
+def _share_frozen(module: Any, device: Device) -> None:
+    """Move the frozen parameters to a GPU, where the module's copies share them as on the CPU."""
+    for parameter in parameters_of(module, trainable=False).values():
+        if not parameter.is_cpu or type(parameter) is not device.torch.nn.Parameter:
+            continue
+        # The entry keeps these values alive, so that no others can take their address.
+        values = copy_values(parameter)
+        key = data_address(values), values.shape, values.stride(), values.dtype
+        if key[0] != data_address(parameter):  # this version of PyTorch has copied them
+            continue
+        _, moved = device.frozen.get(key) or (None, values.to(device.place))
+        setattr(moved, ROLE, vars(parameter).get(ROLE))
+        own = copy_values(moved)
+        if data_address(own) == data_address(moved):
+            device.frozen[key] = values, moved
+        replace_values(parameter, own)
 
 
 def _attributes_and_hooks(parameter: Tensor) -> tuple[Any, ...]:

@@ -110,7 +110,6 @@ def _check_loss(template: Template, chain: Chain) -> None:
     nn, loss = torch.nn, template.loss
     [units] = chain.layers[-1].outputs
     require(units >= max(2, template.inputs.task.outputs), 'it has fewer outputs than classes')
-    require(template.outputs.dtype == torch.float32, 'it runs under autocast')
     # The cross-entropy applies `log_softmax`, and applying that twice changes nothing.
     equivalents = {nn.CrossEntropyLoss: nn.functional.cross_entropy}
     if chain.has_log_softmax:

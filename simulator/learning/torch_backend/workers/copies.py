@@ -274,6 +274,7 @@ class Copies:
         for copy in self._idle.get(None, ()):
             copy.restore(None)
         self._idle.clear()
+        self._device.frozen.clear()
 
 
 def fits_budget(module: Any, target: Target) -> bool:

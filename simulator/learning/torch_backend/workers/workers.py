@@ -2,11 +2,11 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterator, Sequence
+from collections.abc import Callable, Iterator, Sequence
 from contextlib import ExitStack, contextmanager, nullcontext, suppress
 from dataclasses import replace
-from functools import cached_property, partial
-from typing import TYPE_CHECKING, Any
+from functools import cached_property, partial, wraps
+from typing import TYPE_CHECKING, Any, TypeVar, cast
 
 import numpy as np
 
@@ -34,6 +34,7 @@ from bosphorus.simulator.learning.torch_backend.functions.arguments import (
     map_leaves,
 )
 from bosphorus.simulator.learning.torch_backend.functions.meter import Meter
+from bosphorus.simulator.learning.torch_backend.gpu_tasks import GpuTasks
 from bosphorus.simulator.learning.torch_backend.inputs import InputFormat, Step
 from bosphorus.simulator.learning.torch_backend.lightning.trainer import STEP_HOOKS, trainer_of
 from bosphorus.simulator.learning.torch_backend.optimizers.session import Target, TorchState
@@ -64,6 +65,18 @@ from bosphorus.simulator.learning.torch_backend.workers.training import Training
 if TYPE_CHECKING:
     from bosphorus.simulator.learning.regularization import Regularization
 
+Method = TypeVar('Method', bound=Callable[..., Any])
+
+
+def _gpu_task(method: Method) -> Method:
+    """Decorate a method that trains, and that changes nothing if it fails."""
+
+    @wraps(method)
+    def run(self: Workers, /, *arguments: Any, **options: Any) -> Any:
+        return self.gpu_tasks.run('training', partial(method, self, *arguments, **options))
+
+    return cast('Method', run)
+
 
 class Workers:
     """The modules of all workers, and the one for evaluation.
@@ -74,6 +87,7 @@ class Workers:
         False if no code of the user's can reach the module, so that workers need no `ModuleState`.
     concurrent : bool
         Whether workers may train in parallel threads.
+    gpu_tasks : GpuTasks
     step_hooks : list of str
         The Lightning hooks that must run where a gradient is applied.
     is_copyable, rounds_up : bool
@@ -92,6 +106,10 @@ class Workers:
         self.is_copyable = template.is_copyable
         self.rounds_up = standard_step.rounds_up(behavior)
         self.concurrent = template.is_copyable and not (behavior.has_hidden_state or device.is_gpu)
+        shared_variables = template.shared_variables if behavior.has_hidden_state else None
+        is_recurrent = any(isinstance(part, device.torch.nn.RNNBase) for part in module.modules())
+        self._has_cudnn_rnn = device.is_gpu and is_recurrent
+        self.gpu_tasks = GpuTasks(device, shared_variables, is_recurrent=is_recurrent)
         self._trainer = trainer_of(module)
         hooks = self._trainer.hooks if self._trainer else set()
         self.step_hooks = sorted(hooks.intersection(STEP_HOOKS))
@@ -149,10 +167,29 @@ class Workers:
     @reproducible_torch()
     def count_initial_step(self, passes: Sequence[Samples]) -> int | None:
         """Return the FLOPs of the initial module's *passes*, or None if they fail."""
-        count = partial(standard_step.count_initial_step, self._template, self._behavior)
+        count: Callable[[Samples], int] = self._count_on_gpu
+        if not (self._device.is_gpu and self.is_copyable):
+            count = partial(standard_step.count_initial_step, self._template, self._behavior)
         with suppress(Exception), collect_warnings(propagate=False):  # the user's code can raise
             return sum(map(count, passes))
         return None
+
+    @_gpu_task
+    def _count_on_gpu(self, samples: Samples) -> int:
+        """Count a step where the run's steps are counted. One CPU thread could take minutes."""
+        assert self._start is not None  # noqa: S101 - steps are counted only after `start`
+        with ExitStack() as stack:
+            stack.callback(self._template.shared_variables().restore)
+            # If the workers take turns on a few copies, another one may not fit.
+            owner = 'scratch' if self._has_own_copies else None
+            copy = stack.enter_context(self.copies.borrow(owner))
+            copy.restore(None)
+            copy.replica.load(*self._start)
+            module = copy.module
+            with seeded(0), in_round(1):
+                return standard_step.count_step(
+                    self._template, self._behavior, module, samples, self._device.tensor
+                )
 
     @reproducible_torch()
     def has_other_cost(self, state: ModuleState | None, round_: int) -> bool:
@@ -168,7 +205,9 @@ class Workers:
             copy.restore(state)
             flops = 0
             with suppress(Exception), collect_warnings(propagate=False):
-                flops = standard_step.count_step(template, self._behavior, copy.module, samples)
+                flops = standard_step.count_step(
+                    template, self._behavior, copy.module, samples, self._device.tensor
+                )
         shared.restore()
         return flops not in (0, initial)
 
@@ -179,6 +218,7 @@ class Workers:
             with in_round(max(1, rounds)):
                 self._invariants.finish(self._target.is_rate_zero, self._loop.has_gradient)
 
+    @_gpu_task
     def train(
         self,
         request: GradientRequest,
@@ -216,6 +256,7 @@ class Workers:
 
     @DIVERGENCE
     @reproducible_torch()
+    @_gpu_task
     def call(
         self,
         function: UserFunction,
@@ -229,6 +270,10 @@ class Workers:
         """Run a function on a scratch copy of *model*, and return its result as `download` does."""
         with ExitStack() as stack, in_round(round_), self._device.torch.enable_grad():
             stack.enter_context(computing_on(self._device))  # also for a built-in model
+            if self._has_cudnn_rnn:  # it has no backward pass in evaluation mode
+                cudnn = self._device.torch.backends.cudnn
+                stack.callback(setattr, cudnn, 'enabled', cudnn.enabled)
+                cudnn.enabled = False
             arguments = self._arguments(stack, function, state)
             module = self._scratch_module(stack, state, *model)
             stack.enter_context(seeded(function.seed if noise is None else seed_of(noise)))
@@ -308,6 +353,7 @@ class Workers:
         return self.has_state and (continues_step or _reaches_module(update))
 
     @reproducible_torch()
+    @_gpu_task
     def apply(
         self,
         turn: Turn,
@@ -418,7 +464,11 @@ class Workers:
             if copy.trainer:
                 copy.trainer.global_rank = turn.worker if turn.worker < self._target.workers else 0
             copy.replica.load(parameters, statistics)
-            yield copy
+            try:
+                yield copy
+            except Exception:
+                copy.replica.clear_gradients()  # the task may be started again
+                raise
 
     def _new_copy(self) -> ModuleCopy:
         template = self._template

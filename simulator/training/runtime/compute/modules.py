@@ -76,6 +76,10 @@ class NodeModules(Monitor):
             updates, (learning.initial, learning.pool.statistics), model.trainable.module
         )
         model.scored_state = self._scored_state
+        if graph.journal is not None:
+            graph.journal.is_deterministic = lambda: (
+                'training' not in model.workers.gpu_tasks.varying
+            )
         graph.other_statistics = model.other_statistics()
         self._steps_per_epoch = common_steps_per_epoch(learning)
         measured = experiment.cluster.devices.measured

@@ -7,7 +7,7 @@ growing intervals, and all others stay lazy until a count differs.
 from __future__ import annotations
 
 from collections.abc import Callable, Sequence
-from functools import partial
+from functools import cached_property, partial
 from typing import TYPE_CHECKING, Any, NamedTuple
 
 from bosphorus.simulator.diagnostics.notices import warn
@@ -110,12 +110,16 @@ class Recounts:
         first = self._first = self._first or step
         if step.flops * len(first.rows) == first.flops * len(step.rows):
             return False
-        initial = [
-            observe(self._journal, partial(self._initial_flops, item)) for item in (first, step)
-        ]
-        if initial[0] is None or initial[1] is None:
+        before = self._initial_flops_of_first
+        now = observe(self._journal, partial(self._initial_flops, step))
+        if before is None or now is None:
             return False
-        return step.flops - first.flops != initial[1] - initial[0]
+        return step.flops - first.flops != now - before
+
+    @cached_property
+    def _initial_flops_of_first(self) -> int | None:
+        assert self._first is not None  # noqa: S101 - later steps are compared with it
+        return observe(self._journal, partial(self._initial_flops, self._first))
 
     def _initial_flops(self, step: CountedStep) -> int | None:
         """Return the FLOPs of the initial module on a step's samples, whose lengths may vary."""
