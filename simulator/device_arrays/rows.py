@@ -12,8 +12,8 @@ from numpy.typing import NDArray
 from bosphorus.simulator.device_arrays.array import ArrayLike, DeviceArray, Flags
 from bosphorus.simulator.device_arrays.memory import Tensor
 
-BLOCK_ENTRIES = 2**25
-"""Entries per block of columns. That hides a kernel's launch, and takes under 1 GB to work on."""
+BLOCK_ENTRIES = 2**26
+"""Entries per block of columns. That hides a kernel's launch, and takes about 1 GB to work on."""
 
 Block: TypeAlias = Callable[[NDArray[np.intp], slice], Any]
 """Returns the entries in some rows and columns, as a `DeviceArray` with two axes."""

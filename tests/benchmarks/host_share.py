@@ -2,8 +2,8 @@
 
 H is the bytes of the honest workers' vectors. The unit of time is one copy of H into preallocated
 memory, measured between the rounds of the same run. The device's arithmetic and the transfers are
-not timed, but the fresh pages that a download fills are. Rounds alternate between one thread and
-all. The stand-in stays in the process, so import this module only in a process of its own.
+not timed, but the fresh pages that a download fills are. The stand-in stays in the process, so
+import this module only in a process of its own.
 
     python -m tests.benchmarks.host_share median 11.2e6
 """
@@ -13,7 +13,7 @@ from importlib import import_module
 from pathlib import Path
 from statistics import median
 from tempfile import TemporaryDirectory
-from time import perf_counter, process_time, thread_time
+from time import process_time, thread_time
 
 import numpy as np
 import pytest
@@ -21,8 +21,6 @@ import torch
 from torch import nn
 
 import bosphorus
-from bosphorus.simulator.host import threads
-from bosphorus.simulator.learning import requests
 from bosphorus.simulator.training.progress.scoreboard import Scoreboard
 from tests import standin_device as standin
 
@@ -70,32 +68,37 @@ class Yardstick:
 
 
 class HostClock:
-    """The CPU time and the wall time outside the stand-in's operations."""
+    """The CPU time outside the stand-in's operations."""
 
     def __init__(self):
-        self._excluded = np.zeros(2)
+        self._excluded = 0.0
         self._is_paused = False
         standin._everything._destroy()
         standin._aten._destroy()
         self._libraries = torch.library.Library('_', 'IMPL'), torch.library.Library('aten', 'IMPL')
         self._libraries[0].fallback(self._run, 'PrivateUse1')
         self._libraries[1].impl('_copy_from', self._copy, 'PrivateUse1')
+        replay = standin.Graph.replay
+        standin.Graph.replay = lambda graph: self.untimed(replay, graph)
 
     def untimed(self, function, /, *args, **kwargs):
         if self._is_paused:
             return function(*args, **kwargs)
         self._is_paused = True
-        cpu, wall = thread_time(), perf_counter()
+        start = thread_time()
         try:
             return function(*args, **kwargs)
         finally:
-            self._excluded += thread_time() - cpu, perf_counter() - wall
+            self._excluded += thread_time() - start
             self._is_paused = False
 
     def read(self):
-        """Return both times, and the bytes uploaded and downloaded."""
-        times = (process_time(), perf_counter()) - self._excluded
-        return [*times, standin.TRAFFIC['uploaded'], standin.TRAFFIC['downloaded']]
+        """Return the time, and the bytes uploaded and downloaded."""
+        return [
+            process_time() - self._excluded,
+            standin.TRAFFIC['uploaded'],
+            standin.TRAFFIC['downloaded'],
+        ]
 
     def _run(self, operation, *args, **kwargs):
         return self.untimed(standin.run, operation, *args, **kwargs)
@@ -128,16 +131,11 @@ def scenario(case, width):
     }
 
 
-def cheapest(rounds, column):
-    """Return the mean of the two cheapest rounds, which have no heap growth and no snapshot."""
-    return rounds[rounds[:, column].argsort()[:2]].mean(axis=0)
-
-
 def measure(case, parameters=3e6):
     """Return the figures of a steady round.
 
-    `time` is the CPU time on one thread, and `speedup` compares wall times. `up` and `down` are
-    the transfers, and `peak` is the resident memory above that of the libraries, all in H.
+    `seconds` and `time` are the CPU time. `up` and `down` are the transfers, and `peak` is the
+    resident memory above that of the libraries, with that of the stand-in, all in H.
     """
     workers, attackers, _ = CASES[case]
     width = round((parameters + 38**2) ** 0.5 - 38)
@@ -150,7 +148,7 @@ def measure(case, parameters=3e6):
     yardstick = Yardstick(workers - attackers, width * (width + 76) + 10)
     clock = HostClock()
     readings = []
-    pool, round_done = threads.thread_pool(), Scoreboard.round_done
+    round_done = Scoreboard.round_done
 
     def between_rounds(*args, **kwargs):
         round_done(*args, **kwargs)
@@ -160,25 +158,20 @@ def measure(case, parameters=3e6):
     before = memory_bytes('VmRSS')
     with TemporaryDirectory() as out, pytest.MonkeyPatch.context() as patch:
         patch.setattr(Scoreboard, 'round_done', between_rounds)
-        patch.setattr(requests, '_threads', lambda: None)
-        patch.setattr(threads, 'thread_pool', lambda: None if len(readings) % 2 else pool)
         results = bosphorus.run(
             scenario(case, width), out=out, progress=False, jobs=1, device='standin'
         )
     assert not results.failed
     rounds = np.diff(readings, axis=0)
-    # A lazy gradient can be computed in a neighboring round. Scale up the rounds that lack one.
-    rounds[:, :2] *= np.maximum(1, np.median(rounds[:, 3]) / rounds[:, 3:])
-    single, threaded = rounds[0::2], rounds[1::2]
-    seconds = cheapest(single, 0)[0]
-    up, down = rounds[:, 2:].mean(axis=0) / yardstick.bytes
+    # A lazy gradient can be computed in a neighboring round, so the cheapest would be too cheap.
+    seconds, *moved = np.median(rounds, axis=0)
+    up, down = np.array(moved) / yardstick.bytes
     return {
         'seconds': seconds,
         'time': seconds / median(yardstick.seconds),
         'up': up,
         'down': down,
         'peak': (memory_bytes('VmHWM') - before) / yardstick.bytes,
-        'speedup': cheapest(single, 1)[1] / cheapest(threaded, 1)[1],
     }
 
 
