@@ -15,7 +15,7 @@ INSTALL := $(BIN)/python -m pip install -qq --no-compile -c .ci/constraints.txt
 WITH_TORCH := safetensors transformers peft lightning torchmetrics torch-geometric opacus
 
 .PHONY: demo test lint test-slow test-torch test-combinations test-pairs test-all course mutants
-.PHONY: validate reproduce bench reference docs pictures lock release-check clean
+.PHONY: validate reproduce bench gpu reference docs pictures lock release-check clean
 
 demo: $(RUNS)
 	$(BIN)/bosphorus run scenarios/quickstart.yaml
@@ -80,6 +80,12 @@ reproduce: $(VENV)/.ready-peers
 # only=tcp selects benchmarks by name.
 bench: $(VENV)/.ready-peers
 	$(BIN)/pytest --benchmark-columns=min,median,rounds -s -k '$(only)' tests/benchmarks
+
+# Run the device tests on CUDA, and time eight experiments beside a plain loop, ByzFL and
+# pfl-research. only='ddp_resnet20 fedavg_cnn' selects experiments.
+gpu: .kernel $(VENV)/.ready-peers
+	$(BIN)/pytest -n 4 -m torch --device=cuda $$(grep '^tests' tests/on_device.txt)
+	$(BIN)/python -m tests.benchmarks.gpu $(only)
 
 # Regenerate the manual's reference pages and the JSON Schema for scenario files.
 reference: $(RUNS)
