@@ -2,7 +2,8 @@
 
 Each layer constructor in `bosphorus.simulator.learning.models` has an equivalent of the same name
 here. It implements the forward pass, and autograd provides the gradient. Parameters, random
-numbers, losses and optimizers remain NumPy arrays and functions.
+numbers, losses and optimizers remain NumPy arrays and functions. On a GPU, long vectors are
+`device_arrays`.
 
 `TorchModel` trains a user's module.
 The user's instance never runs. `preparation` copies it to a template, and measures throwaway copies

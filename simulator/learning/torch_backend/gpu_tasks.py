@@ -8,7 +8,10 @@ from collections.abc import Callable, Iterator
 from contextlib import ExitStack, contextmanager
 from typing import Literal, TypeVar
 
-from bosphorus.simulator.diagnostics.device_errors import lacks_deterministic_kernel
+from bosphorus.simulator.diagnostics.device_errors import (
+    is_out_of_gpu_memory,
+    lacks_deterministic_kernel,
+)
 from bosphorus.simulator.diagnostics.notices import warn
 from bosphorus.simulator.learning.torch_backend.device import Device
 from bosphorus.simulator.learning.torch_backend.seeding import GLOBAL_STATE
@@ -38,6 +41,8 @@ class GpuTasks:
     ----------
     varying : set of str
         The purposes for which an operator has lacked a deterministic kernel.
+    release : callable, optional
+        Frees memory that only serves speed. It is called once, when no vector is left to move.
     """
 
     def __init__(
@@ -47,6 +52,7 @@ class GpuTasks:
         self._shared_variables = shared_variables
         self._is_recurrent = is_recurrent
         self.varying = set[Purpose]()
+        self.release: Callable[[], None] | None = None
 
     def run(self, purpose: Purpose, task: Callable[[], Result]) -> Result:
         """Return the result of *task*."""
@@ -64,26 +70,37 @@ class GpuTasks:
                 before.restore()
 
     def _removes_cause(self, purpose: Purpose, error: Exception) -> bool:
+        if is_out_of_gpu_memory(error):
+            return self._makes_room(error)
         if purpose in self.varying or not lacks_deterministic_kernel(error):
-            return self._device.memory is not None and self._device.memory.make_room(error)
+            return False
         self.varying.add(purpose)
-        if purpose == 'training':
+        return True
+
+    def warn_if_varying(self) -> None:
+        """Warn after a run. The first task may be a trial, whose warnings are dropped."""
+        if 'training' in self.varying:
             warn(
                 'model: An operator of the module has no deterministic kernel on this GPU, so '
                 'the last bits of the results differ between runs. For equal results, use the CPU, '
                 'or replace the operators that `torch.use_deterministic_algorithms` lists.',
                 kind='not_deterministic',
             )
-        return True
+
+    def _makes_room(self, error: Exception) -> bool:
+        if self._device.memory is not None and self._device.memory.make_room(error):
+            return True
+        release, self.release = self.release, None
+        if release is not None:
+            release()
+        return release is not None
 
     @contextmanager
     def _settings(self, *, is_deterministic: bool) -> Iterator[None]:
         torch = self._device.torch
         # Autograd's own thread for the device would not see `current_round`.
         with GLOBAL_STATE, torch.autograd.set_multithreading_enabled(False), ExitStack() as stack:
-            if (
-                self._is_recurrent
-            ):  # its weights are views of the run's vector, so cuDNN copies them
+            if self._is_recurrent:  # its weights are views of the vector, so cuDNN copies them
                 stack.enter_context(warnings.catch_warnings())
                 warnings.filterwarnings('ignore', 'RNN module weights are not part of single')
             if is_deterministic:

@@ -4,10 +4,11 @@ from __future__ import annotations
 
 from collections.abc import Callable, Iterable, Iterator
 from contextlib import contextmanager
+from types import BuiltinFunctionType, FunctionType
 from typing import Any
 from weakref import WeakValueDictionary
 
-from bosphorus.simulator.host.torch_internals import GRADIENT_HOOKS, storage_id
+from bosphorus.simulator.host.torch_internals import GRADIENT_HOOKS, MODULE_HOOKS, storage_id
 from bosphorus.simulator.learning.torch_backend.device import Tensor
 from bosphorus.simulator.learning.torch_backend.lightning.trainer import reattach_trainer
 from bosphorus.simulator.learning.torch_backend.state.references import (
@@ -98,6 +99,25 @@ def assign_roles(module: Any, *, is_builtin: bool) -> None:
                 setattr(private, ROLE, role)
             vars(parameter)['_bosphorus_source'] = private  # keeps it in `_PRIVATE`
             parameter.data = copy_values(private)
+
+
+def is_stock_layer(layer: Any) -> bool:
+    """Return whether a layer is PyTorch's, and has no hook or function of the user's."""
+    attributes = vars(layer)
+    # Such as the `activation` of a transformer's layer
+    functions = filter(callable, attributes.values())
+    return (
+        type(layer).__module__.startswith('torch.nn.modules.')
+        and not any(map(attributes.get, (*MODULE_HOOKS, 'max_norm')))
+        and all(_is_torch_function(function) for function in functions)
+    )
+
+
+def _is_torch_function(function: Any) -> bool:
+    # `functools.wraps` copies `__module__`, but not the globals.
+    if type(function) is FunctionType:
+        return str(function.__globals__.get('__name__')).startswith('torch.')
+    return type(function) is BuiltinFunctionType and str(function.__module__).startswith('torch')
 
 
 def lost_hooks(module: Any) -> tuple[str, ...]:

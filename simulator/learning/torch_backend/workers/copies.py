@@ -5,6 +5,7 @@ from __future__ import annotations
 import weakref
 from collections.abc import Callable, Iterator, Sequence
 from contextlib import contextmanager, nullcontext
+from itertools import chain
 from threading import Lock
 from typing import Any, NamedTuple
 from zlib import crc32
@@ -12,9 +13,9 @@ from zlib import crc32
 import numpy as np
 
 from bosphorus.simulator.diagnostics.errors import DataError
-from bosphorus.simulator.host.torch_internals import MODULE_HOOKS
 from bosphorus.simulator.learning.arrays import Floats
 from bosphorus.simulator.learning.optimizers.optimizer import Position
+from bosphorus.simulator.learning.torch_backend.capture.graphs import CapturedPass
 from bosphorus.simulator.learning.torch_backend.lightning import loop
 from bosphorus.simulator.learning.torch_backend.lightning.trainer import trainer_of
 from bosphorus.simulator.learning.torch_backend.optimizers.schedulers import Configuration
@@ -27,7 +28,10 @@ from bosphorus.simulator.learning.torch_backend.optimizers.session import (
 from bosphorus.simulator.learning.torch_backend.optimizers.update import TorchUpdate
 from bosphorus.simulator.learning.torch_backend.placement import computing_on
 from bosphorus.simulator.learning.torch_backend.preparation.caveats import warn_about_model
-from bosphorus.simulator.learning.torch_backend.preparation.copying import gradient_hooks
+from bosphorus.simulator.learning.torch_backend.preparation.copying import (
+    gradient_hooks,
+    is_stock_layer,
+)
 from bosphorus.simulator.learning.torch_backend.state.object_state import Saved
 from bosphorus.simulator.learning.torch_backend.state.references import reachable
 from bosphorus.simulator.learning.torch_backend.state.replica import Replica
@@ -41,8 +45,6 @@ from bosphorus.simulator.learning.torch_backend.tensors import (
 
 MEMORY_BUDGET = 128 * 2**20
 """The bytes that the copies of all workers may take. Above it, workers take turns on a few."""
-
-_CUSTOMIZATIONS = (*MODULE_HOOKS, 'forward', 'max_norm')
 
 
 class ModuleState(NamedTuple):
@@ -91,6 +93,8 @@ class ModuleCopy:
     ----------
     session : Session, optional
         The optimizer that the current task has loaded.
+    captured : CapturedPass, optional
+        The graph of a copy that belongs to a lane.
     """
 
     def __init__(
@@ -103,6 +107,7 @@ class ModuleCopy:
         self.replica, self.module = replica, replica.module
         self.trainer = trainer = trainer_of(self.module)
         self.session: Session | None = None
+        self.captured: CapturedPass | None = None
         self._total_steps = (trainer.total_steps or 0) if trainer else 0
         configurations = [configure(update.make, self.module) for update in updates]
         if trainer and updates:
@@ -273,6 +278,8 @@ class Copies:
         """Discard the copies. One of them may be the template, so it is reset."""
         for copy in self._idle.get(None, ()):
             copy.restore(None)
+        for copy in chain.from_iterable(self._idle.values()):
+            copy.captured = None  # without waiting for the garbage collector
         self._idle.clear()
         self._device.frozen.clear()
 
@@ -289,8 +296,5 @@ def fits_budget(module: Any, target: Target) -> bool:
 
 def is_stock(module: Any) -> bool:
     """Return whether a module is a tree of `torch.nn` layers that run no code of the user's."""
-    return all(
-        type(part).__module__.startswith('torch.nn.modules.')
-        and not any(map(vars(part).get, _CUSTOMIZATIONS))
-        for part in module.modules()
-    ) and not any(any(gradient_hooks(parameter)) for parameter in module.parameters())
+    has_hooks = any(any(gradient_hooks(parameter)) for parameter in module.parameters())
+    return all(map(is_stock_layer, module.modules())) and not has_hooks
