@@ -8,6 +8,7 @@ import json
 import random
 from collections import defaultdict
 from dataclasses import replace
+from functools import partial
 from pathlib import Path
 from types import SimpleNamespace
 from unittest import mock
@@ -23,6 +24,7 @@ from bosphorus.simulator.cli import calibrate as calibrate_command
 from bosphorus.simulator.cluster.devices.presets import stack_profile
 from bosphorus.simulator.host import numba_internals
 from bosphorus.simulator.learning.data import downloads, huggingface_columns
+from bosphorus.simulator.learning.torch_backend.gpu_tasks import GpuTasks
 from bosphorus.simulator.recording.folder import note
 from bosphorus.simulator.recording.store import STORE
 from bosphorus.simulator.registry import DATA
@@ -719,6 +721,18 @@ def newer_numba(followed):
 def result_from_a_gpu(followed):
     note(run({}).folders[0], model={'device_type': 'cuda'})
     run({}, device='cpu', out='other' if followed else 'runs')
+
+
+@case('not_deterministic')
+def operator_without_a_deterministic_kernel(followed):
+    torch = pytest.importorskip('torch')
+    write = torch.Tensor.index_add_ if followed else torch.Tensor.put_
+    options = (0,) if followed else ()
+    gpu = SimpleNamespace(is_gpu=True, torch=torch)
+    task = partial(write, torch.zeros(2), *options, torch.tensor([0]), torch.ones(1))
+    tasks = GpuTasks(gpu, None, is_recurrent=False)
+    tasks.run('training', task)
+    tasks.warn_if_varying()
 
 
 @case('restarted')

@@ -214,8 +214,7 @@ def torch_scenario(model, train=None, **more):
 
 
 @pytest.mark.torch
-def test_autocast_hooks_and_patches_change_the_id(monkeypatch):
-    import torch
+def test_hooks_and_patches_change_the_id(monkeypatch):
     from torch import nn
 
     content = torch_scenario(
@@ -223,8 +222,6 @@ def test_autocast_hooks_and_patches_change_the_id(monkeypatch):
     )
     assert torch_state() == ''
     runs = [run(content, 'runs')]
-    with torch.autocast('cpu', torch.bfloat16):
-        runs.append(run(content, 'runs'))
     for _ in range(2):
         with nn.modules.module.register_module_forward_hook(lambda m, i, output: 2 * output):
             runs.append(run(content, 'runs'))

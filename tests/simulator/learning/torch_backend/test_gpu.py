@@ -1,8 +1,10 @@
 """A GPU gives the results of the CPU. Without one, these tests need `--device=standin`."""
 
 import json
+import os
 import warnings
 from copy import deepcopy
+from itertools import dropwhile
 from unittest.mock import Mock
 
 import numpy as np
@@ -23,7 +25,9 @@ from bosphorus.simulator.learning.torch_backend.placement import computing_on
 from bosphorus.simulator.learning.torch_backend.presets import resnet20
 from bosphorus.simulator.learning.torch_backend.seeding import generator_states, seeded
 from bosphorus.simulator.registry.plugins import use_plugins
+from tests.recorded_warnings import recorded_warnings
 from tests.simulator.resume.conftest import assert_same_results, attempt, digits, uninterrupted
+from tests.simulator.resume.test_other_clusters import run as counted_run
 
 torch = pytest.importorskip('torch', reason='for `make test-torch`')
 
@@ -42,6 +46,7 @@ from tests.simulator.learning.torch_backend.test_plain_loop import (  # noqa: E4
 
 pytestmark = [pytest.mark.torch, pytest.mark.usefixtures('gpu')]
 nn, functional = torch.nn, torch.nn.functional
+checkpoint = pytest.importorskip('torch.utils.checkpoint').checkpoint
 WEIGHTS = torch.tensor([1.0, 2.0, 5.0])
 
 
@@ -58,16 +63,6 @@ def run(tmp_path, gpu):
             )
 
     return run
-
-
-@pytest.fixture
-def traffic(gpu):
-    """Return the stand-in's counter of transfers. A real GPU has none."""
-    if gpu != 'standin':
-        pytest.skip('needs --device=standin')
-    from tests.standin_device import TRAFFIC
-
-    return TRAFFIC
 
 
 class Counting(nn.Linear):
@@ -312,59 +307,36 @@ def test_a_built_in_model_is_evaluated_in_larger_batches_than_on_the_cpu(gpu):
     assert sizes == [32, 512]
 
 
-class Limited(nn.Module):
-    """Runs out of memory above a batch size, and notes its batches."""
-
-    def __init__(self, note, limit, frozen):
-        super().__init__()
-        self.note, self.limit = note, limit
-        self.body = nn.Sequential(nn.Linear(4, 600), nn.Linear(600, 600)).requires_grad_(not frozen)
-        self.head = nn.Linear(600, 3)
-
-    def forward(self, inputs):
-        if inputs.device.type != 'cpu' and not self.training:
-            self.note(len(inputs))
-            if len(inputs) > self.limit:
-                raise torch.OutOfMemoryError('CUDA out of memory. Tried to allocate 2.00 GiB.')
-        return self.head(self.body(inputs))
-
-
 @pytest.fixture
-def evaluate_limited(tmp_path, gpu, capsys):
-    """Return the results of a run of `Limited` with 600 test samples, and its batch sizes."""
+def evaluate_limited(tmp_path, gpu, monkeypatch):
+    """Evaluate 355 samples on a GPU that is full above a batch size. Return the sizes too."""
 
-    def evaluate(limit, frozen=False, **learning):
-        def model():
-            def error(outputs, targets):
-                return (outputs.argmax(-1) != targets).float().mean()
+    def evaluate(limit, **learning):
+        sizes, forward = [], nn.Linear.forward
 
-            return Trainable(Limited(print, limit, frozen), metrics={'error': error})
+        def limited(layer, inputs):
+            if inputs.device.type != 'cpu' and not layer.training:
+                sizes.append(len(inputs))
+                if len(inputs) > limit:
+                    raise torch.OutOfMemoryError('CUDA out of memory. Tried to allocate 2.00 GiB.')
+            return forward(layer, inputs)
 
-        inputs = np.random.default_rng(0).random((660, 4), np.float32)
-        labels = inputs[:, :3].argmax(axis=1)
-        learning |= {'data': (inputs[:60], labels[:60], inputs[60:], labels[60:]), 'batch_size': 4}
-        content = scenario(model, 'all_reduce', rounds=1, clients=1, **learning)
-        with warnings.catch_warnings(action='ignore'):
-            results = bosphorus.run(content, out=tmp_path, device=gpu, progress=False)
-        return results, [*map(int, capsys.readouterr().out.split())]
+        learning |= {'model': {'resnet20': {'width': 2}}}
+        content = digits('all_reduce', 1, servers=0, workers=1, learning=learning)
+        with monkeypatch.context() as patch, warnings.catch_warnings(action='ignore'):
+            patch.setattr(nn.Linear, 'forward', limited)
+            out = tmp_path / str(limit)
+            return bosphorus.run(content, out=out, device=gpu, progress=False), sizes
 
     return evaluate
 
 
-@pytest.mark.parametrize('frozen', [False, True])
-def test_a_module_is_evaluated_in_the_batches_of_a_built_in_model(evaluate_limited, frozen):
-    _, sizes = evaluate_limited(limit=600, frozen=frozen)
-    assert max(sizes) == 512
-
-
-@pytest.mark.parametrize(('limit', 'fitting'), [(300, 256), (20, 16)])
-def test_a_default_batch_is_halved_until_it_fits(evaluate_limited, limit, fitting):
+@pytest.mark.parametrize(('limit', 'failed'), [(300, [355]), (70, [355, 256, 128])])
+def test_a_default_batch_is_halved_until_it_fits(evaluate_limited, limit, failed):
     expected, _ = evaluate_limited(limit=600)
     results, sizes = evaluate_limited(limit)
-    failed = [size for size in sizes if size > limit]
-    assert failed == [512 >> k for k in range(len(failed))]  # each is tried only once
-    assert failed[-1] == 2 * fitting
-    for key in ('test_loss', 'test_accuracy', 'error'):
+    assert [size for size in sizes if size > limit] == failed  # each is tried only once
+    for key in ('test_loss', 'test_accuracy'):
         assert total(results, key) == pytest.approx(total(expected, key), rel=1e-5)
 
 
@@ -372,6 +344,22 @@ def test_a_default_batch_is_halved_until_it_fits(evaluate_limited, limit, fittin
 def test_a_single_sample_or_a_chosen_batch_is_not_halved(evaluate_limited, limit, options):
     with pytest.raises(BosphorusError, match='The GPU is out of memory'):
         evaluate_limited(limit, **options)
+
+
+def test_a_module_whose_samples_interact_has_the_scores_of_the_cpu(tmp_path, gpu):
+    layers = nn.Conv2d(3, 64, 3, padding=1), nn.BatchNorm2d(64, track_running_stats=False)
+    head = nn.Conv2d(64, 64, 3), nn.AdaptiveAvgPool2d(1), nn.Flatten(), nn.Linear(64, 4)
+    module = nn.Sequential(*layers, nn.ReLU(), *head)
+    labels = torch.arange(128) // 32  # sorted, so that the batch size matters
+    images = torch.randn(128, 3, 16, 16) + torch.eye(4)[labels, :3, None, None]
+    data = (torch.utils.data.TensorDataset(images, labels),) * 2
+    content = scenario(module, 'all_reduce', clients=1, data=data, batch_size=16)
+    with warnings.catch_warnings(action='ignore'):
+        expected, found = (
+            bosphorus.run(content, out=tmp_path / device, device=device, progress=False)
+            for device in ('cpu', gpu)
+        )
+    assert total(found, 'test_loss') == pytest.approx(total(expected, 'test_loss'), rel=1e-4)
 
 
 def test_running_out_of_memory_says_what_to_lower(run):
@@ -384,24 +372,124 @@ def test_running_out_of_memory_says_what_to_lower(run):
         run((nn.Linear(4, 3), loss), points())
 
 
-class Wide(nn.Module):
+class Narrow(nn.Module):
+    """It is too small for its vectors to stay on the device."""
+
     def __init__(self):
         super().__init__()
-        self.layer = nn.Linear(4, 20_000)
+        self.layer = nn.Linear(4, 10_000)
 
     def forward(self, inputs):
-        return self.layer(inputs)
+        return self.layer(inputs) + 0
 
 
 def test_workers_share_one_upload_and_download_only_their_gradients(run, traffic):
     def transferred(rounds):
         traffic.clear()
         more = {'stop': {'rounds': rounds}, 'evaluate': {'every': '100 rounds'}}
-        run(Wide(), points(4), clients=6, more=more)
+        run(Narrow(), points(4), clients=6, more=more)
         return np.array([traffic['uploaded'], traffic['downloaded']])
 
-    models_per_round = (transferred(4) - transferred(2)) / 2 / (4 * 5 * 20_000)
+    models_per_round = (transferred(4) - transferred(2)) / 2 / (4 * 5 * 10_000)
     assert models_per_round == pytest.approx([1, 6], abs=0.01)
+
+
+class Checkpointed(nn.Linear):
+    """Its backward pass reads the round again."""
+
+    def block(self, inputs):
+        return (super().forward(inputs) * self.number()).tanh()
+
+    def forward(self, inputs):
+        return checkpoint(self.block, inputs, use_reentrant=False, preserve_rng_state=False)
+
+
+def test_the_backward_pass_has_the_round_of_its_worker(run, monkeypatch):
+    module, samples = Checkpointed(4, 3), points()
+    monkeypatch.setattr(Checkpointed, 'number', staticmethod(bosphorus.current_round), False)
+    results = run(module, samples)
+    numbers = iter(np.arange(2 * STEPS) // 2 + 1)
+    monkeypatch.setattr(Checkpointed, 'number', staticmethod(lambda: next(numbers)))
+    assert_same_state(exported(results.folders[0]), plain_loop(module, on(samples)))
+
+
+class Varying(torch.autograd.Function):
+    """Like CUDA's attention, its last bits vary unless PyTorch must be deterministic."""
+
+    @staticmethod
+    def forward(context, inputs, has_alternative):
+        is_strict = torch.are_deterministic_algorithms_enabled()
+        if is_strict and not has_alternative:
+            torch.zeros(2).put_(torch.tensor([0]), torch.ones(1))  # raises PyTorch's error
+        context.noise = 0 if is_strict or inputs.is_cpu else os.urandom(1)[0] * 2.0**-23
+        return inputs.clone()
+
+    @staticmethod
+    def backward(context, gradient):
+        return gradient * (1 + context.noise), None
+
+
+# As an operator, it is outside the run ID, which would notice its randomness.
+LIBRARY = torch.library.Library('tests', 'FRAGMENT')
+LIBRARY.define('varying(Tensor inputs, bool has_alternative) -> Tensor')
+LIBRARY.impl('varying', Varying.apply, 'CompositeImplicitAutograd')
+
+
+class VaryingNet(nn.Linear):
+    def __init__(self, has_alternative):
+        super().__init__(64, 10)
+        self.has_alternative = has_alternative
+
+    def forward(self, images):
+        return torch.ops.tests.varying(super().forward(images.flatten(1)), self.has_alternative)
+
+
+@pytest.mark.parametrize('has_alternative', [True, False])
+def test_a_run_with_varying_kernels_resumes_and_a_sweep_trains_once(tmp_path, has_alternative):
+    def interrupt(event):
+        if event.round == 6:
+            raise KeyboardInterrupt
+
+    learning = {'model': VaryingNet(has_alternative)}
+    content = digits('all_reduce', 8, 0, 2, learning, resume=True, evaluate={'every': '1 round'})
+    with recorded_warnings() as issued:
+        with pytest.raises(KeyboardInterrupt):
+            bosphorus.run(content, out=tmp_path, progress=False, callbacks=[interrupt])
+        [resumed] = bosphorus.run(content, out=tmp_path, progress=False).runs
+        content['vary'] = {'cluster.link.bandwidth': ['10 Mb/s', '100 Mb/s', '1 Gb/s']}
+        _, trainings = counted_run(content, tmp_path / 'sweep')
+    assert resumed.manifest['resumed_from']['round'] >= 5
+    assert trainings < 2 * 8 * 2
+    kinds = {getattr(warning.message, 'kind', None) for warning in issued}
+    assert ('not_deterministic' in kinds) != has_alternative
+
+
+def test_flops_are_recounted_on_the_gpu(tmp_path, capsys):
+    class Bag(nn.EmbeddingBag):
+        def forward(self, tokens):
+            if self.training and len(tokens) == 12:
+                print(self.weight.device.type)  # noqa: T201 - a list would be state
+            return self.weight[tokens].mean(1)
+
+    def collate(samples):
+        tokens = nn.utils.rnn.pad_sequence([sample['tokens'] for sample in samples], True)
+        return tokens, torch.tensor([sample['label'] for sample in samples])
+
+    class Texts(torch.utils.data.Dataset):
+        def __len__(self):
+            return 192
+
+        def __getitem__(self, index):
+            return {'tokens': torch.arange(2 + index * 37 % 101) % 49 + 1, 'label': index % 4}
+
+    step = lambda module, batch: functional.cross_entropy(module(batch[0]), batch[1])
+    model = Trainable(Bag(50, 4), step=step, collate=collate)
+    learning = {'data': (Texts(), Texts()), 'batch_size': 12}
+    content = scenario(model, {'fedavg': {'local_steps': 5}}, rounds=3, clients=2, **learning)
+    with warnings.catch_warnings(action='ignore'):
+        bosphorus.run(content, out=tmp_path, progress=False)
+    passes = [*dropwhile('cpu'.__eq__, capsys.readouterr().out.split())]
+    assert passes.count('cpu') <= 2 < 30 <= len(passes)
 
 
 def test_a_model_that_is_changed_in_place_is_uploaded_again(gpu):

@@ -9,6 +9,7 @@ import numpy as np
 import pytest
 
 import bosphorus
+from bosphorus.simulator.diagnostics.errors import BosphorusError
 from bosphorus.simulator.diagnostics.notices import collect_warnings
 from bosphorus.simulator.learning import Task
 from bosphorus.simulator.learning.torch_backend.detection import optimizer_for
@@ -464,3 +465,21 @@ def test_losses_with_different_options_are_not_ranked(run, loss_with, amount):
     comparison = results.compare(by='final_loss')
     assert len(comparison.groups) == 2
     assert ('the loss functions differ' in repr(comparison)) == bool(amount)
+
+
+def test_a_run_inside_autocast_is_refused(run):
+    with torch.autocast('cpu', torch.bfloat16), pytest.raises(BosphorusError, match='autocast'):
+        run(nn.Linear(4, 3), points())
+
+
+class InBfloat16(nn.Linear):
+    def forward(self, inputs):
+        return super().forward(inputs).bfloat16()
+
+
+def test_the_loss_of_bfloat16_outputs_is_computed_in_float32(run):
+    module, samples = InBfloat16(4, 1200), points()
+    results = run(module, samples, optimizer={'sgd': {'lr': 1e-30}})
+    inputs, targets = samples.tensors
+    expected = functional.cross_entropy(module(inputs).double(), targets).item()
+    assert total(results, 'test_loss') == pytest.approx(expected, rel=1e-5)
