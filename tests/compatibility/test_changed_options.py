@@ -5,11 +5,11 @@ import json
 import pytest
 
 from bosphorus.analysis.reading.load import at, load
-from bosphorus.simulator.results.formats.changed_options import TABLES, fill_old_behavior
+from bosphorus.simulator.results.formats.changed_options import REMOVED, TABLES, fill_old_behavior
 from bosphorus.simulator.results.formats.format11_options import OLD_BEHAVIOR
 from bosphorus.simulator.results.formats.releases import FIRST_VERSIONS
 from bosphorus.simulator.results.formats.stored_layout import category_of, expand_alternatives
-from bosphorus.simulator.results.formats.stored_scenarios import current_scenario
+from bosphorus.simulator.results.formats.stored_scenarios import current_scenario, scenario_to_rerun
 from bosphorus.simulator.results.settings import lookup
 from bosphorus.simulator.results.traces import FORMAT
 from tests.compatibility.conftest import COMMITS, LATEST
@@ -55,6 +55,7 @@ def test_every_key_that_selected_a_component_is_known(releases):
 
 def test_every_format_has_its_table_and_version():
     assert [*TABLES] == [*range(2, FORMAT)]
+    assert [*REMOVED] == [*range(11, FORMAT)]
     assert [*FIRST_VERSIONS] == [*range(1, FORMAT + 1)]
 
 
@@ -87,6 +88,14 @@ def test_a_plugin_does_not_get_the_options_of_a_builtin_with_its_name(monkeypatc
     monkeypatch.setitem(OLD_BEHAVIOR, 'aggregation:lasa.added', 'old')
     stored = {'training': {'mine': {'aggregation': 'lasa'}}}
     assert current_scenario(stored, {'format': 3, 'plugins': {'a.py': ['mine', 'lasa']}}) == stored
+
+
+@pytest.mark.parametrize('migrate', [current_scenario, scenario_to_rerun])
+@pytest.mark.parametrize(('run_format', 'is_kept'), [(11, False), (12, True)])
+def test_a_plugin_keeps_an_option_whose_name_was_free_in_its_release(migrate, run_format, is_kept):
+    stored = {'training': {'mine': {'bucket_timing': 'layers'}}}
+    migrated = migrate(stored, {'format': run_format, 'plugins': {'a.py': ['mine']}})
+    assert ('bucket_timing' in migrated['training']['mine']) == is_kept
 
 
 def test_a_plugin_algorithm_gets_a_new_shared_option(releases, monkeypatch):

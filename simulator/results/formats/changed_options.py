@@ -18,6 +18,7 @@ from bosphorus.simulator.results.formats import (
     format9_options,
     format10_options,
     format11_options,
+    format12_options,
 )
 from bosphorus.simulator.results.formats.stored_layout import (
     LATER_CHOICES,
@@ -36,8 +37,12 @@ TABLES: dict[int, dict[str, Any]] = {
     9: format9_options.OLD_BEHAVIOR,
     10: format10_options.OLD_BEHAVIOR,
     11: format11_options.OLD_BEHAVIOR,
+    12: format12_options.OLD_BEHAVIOR,
 }
 """By run format, the old behavior of the options that the next format added or changed."""
+
+REMOVED: dict[int, dict[str, Any]] = {11: format11_options.REMOVED, 12: format12_options.REMOVED}
+"""By run format, the options that the next format deleted."""
 
 # In gossip, `aggregation` is one of these, or otherwise an aggregation rule.
 _MIXES = {
@@ -74,13 +79,22 @@ def fill_old_behavior(
 
 
 def drop_removed(
-    scenario: Mapping[str, Any], plugins: Collection[str], *, any_value: bool = False
+    scenario: Mapping[str, Any],
+    run_format: int,
+    plugins: Collection[str],
+    *,
+    any_value: bool = False,
 ) -> dict[str, Any]:
     """Return a copy of a resolved scenario without the deleted options whose behavior remains.
 
-    With *any_value*, the other deleted options are dropped too.
+    With *any_value*, the other deleted options are dropped too. An option that was deleted before
+    *run_format* is kept, because a plug-in may have reused its name.
     """
-    return _Remover(_by_owner(format11_options.REMOVED), plugins, any_value).section('', scenario)
+    kept = dict(scenario)
+    for table_format, table in REMOVED.items():
+        if table_format >= run_format:
+            kept = _Remover(_by_owner(table), plugins, any_value).section('', kept)
+    return kept
 
 
 def _by_owner(table: Mapping[str, Any]) -> dict[str, dict[str, Any]]:

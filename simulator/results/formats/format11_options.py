@@ -1,9 +1,6 @@
-"""The options that have changed since 0.14.0, which writes run format 11.
+"""Option values that describe the behavior of 0.14.0, which writes run format 11.
 
-A row also applies to runs in earlier formats. Its key is ``section.option`` or
-``category:component.option``, and ``a|b`` lists several components. For plug-in algorithms,
-``training:*`` stands for those that accept all shared options, and ``training:@federated`` for
-those that inherit from `RoundOptions`.
+The tables are complete. `format12_options` describes their keys and values.
 """
 
 from collections.abc import Callable
@@ -39,13 +36,6 @@ OLD_BEHAVIOR: dict[str, Any] = {
     'cluster.messaging': _if_timed('lockstep'),
     'topologies:gpu_nodes.nic': _cards,
 }
-"""The value with which earlier runs ran, for each changed default and each new option.
-
-It is filled in wherever a stored scenario lacks the option, and only describes the run: a rerun
-does not get it. Write it as a resolved scenario does, such as ``'0 B'`` or ``{'ring': {}}``. If it
-depends on other options, give a function from the stored scenario to the value, or to None to leave
-the option out. That scenario lists the run's plug-in components as ``plugin_names``.
-"""
 
 REMOVED: dict[str, Any] = {
     'cluster.bypass_direct_links': False,
@@ -55,8 +45,3 @@ REMOVED: dict[str, Any] = {
     'training:all_reduce|ddp.divide_by': 'workers',
     'training:gauntlet.normalize': 'clip',
 }
-"""For each deleted option, the value whose behavior remains. ``training:`` is every algorithm.
-
-That value is dropped from a stored scenario. Any other value stays, so that the run is described as
-it ran, and the schema rejects its rerun.
-"""
