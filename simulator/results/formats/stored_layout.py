@@ -77,13 +77,15 @@ FORMAT1_CHOICES = _with(
 LATER_CHOICES = _with(
     {
         'cluster': {'transport': 'transport'},
-        'cluster.link': {'packet_loss': 'laws'},
+        'cluster.link': dict.fromkeys(['message_loss', 'packet_loss'], 'laws'),
         'cluster.device': {'kind': 'laws'},
-        'cluster.overrides.links': {'packet_loss': 'laws'},
+        'cluster.overrides.links': dict.fromkeys(['message_loss', 'packet_loss'], 'laws'),
         'cluster.overrides.devices': {'kind': 'laws'},
         'stragglers:per_step': dict.fromkeys(['factor', 'delay'], 'laws'),
         'evaluate': {'also': 'metrics'},
         'learning': {'lr_schedule': 'schedules', 'simulate_as': 'profiles'},
+        'parallelism': {'schedule': 'pipeline_schedules'},
+        'training:pipeline': {'schedule': 'pipeline_schedules'},
         'training:': {
             'cloud_aggregation': 'aggregation',
             'local_epochs': 'laws',
