@@ -10,6 +10,7 @@ from tests.compatibility.conftest import ARCHIVES
 DIGESTS = {
     '077a498c.tar.xz': '34e1431e1bab9d4e',
     '342a059d.tar.xz': '583e6da0a53e292a',
+    '386638f7e.tar.xz': 'a3a54f03e067f83b',
     '3d10b382.tar.xz': '3257731df377ef14',
     '4e1b82af.tar.xz': 'ef4769c457d587d4',
     '4eb71d99.tar.xz': 'e3b5864dade395e5',

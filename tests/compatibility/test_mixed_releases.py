@@ -10,7 +10,7 @@ from bosphorus import BosphorusWarning
 from bosphorus.analysis.arrangement.groups import group
 from bosphorus.plugin import algorithm
 from bosphorus.simulator.diagnostics.errors import RunFolderError
-from bosphorus.simulator.results.formats.format11_options import OLD_BEHAVIOR
+from bosphorus.simulator.results.formats.format12_options import OLD_BEHAVIOR
 from tests.analysis.recomputed.stored import BASE
 from tests.compatibility.conftest import COMMITS, LATEST, RELEASES
 from tests.recorded_warnings import recorded_warnings
@@ -27,24 +27,31 @@ def with_new_seed(release, name, out):
     return bosphorus.load(out / name)
 
 
-@pytest.mark.parametrize('name', ['canceled', 'messaging', 'short_keys'])
-def test_a_new_seed_is_not_averaged_with_the_stored_ones(releases, tmp_path, name):
-    stored = bosphorus.load(releases / LATEST / 'runs' / name).runs
-    results = with_new_seed(releases / LATEST, name, tmp_path)
+@pytest.mark.parametrize(
+    ('version', 'name'),
+    [
+        *(('0.14.0', name) for name in ('canceled', 'messaging', 'short_keys')),
+        *(('0.15.0', name) for name in ('bandwidth_trace', 'personal', 'replayed')),
+    ],
+)
+def test_a_new_seed_is_not_averaged_with_the_stored_ones(releases, tmp_path, version, name):
+    home, versions = releases / COMMITS[version], [version, bosphorus.__version__]
+    stored = bosphorus.load(home / 'runs' / name).runs
+    results = with_new_seed(home, name, tmp_path)
     table = results.compare(by='final_loss').table()
     assert table['seeds'].tolist() == [1] * 2 * len(stored)
     rows = table.to_csv().splitlines()
-    for release in NAMES:
+    for release in versions:
         assert sum(f'Bosphorus {release}' in row for row in rows) == len(stored)
     totals = results.totals()
-    assert totals['release'].tolist() == [NAMES[seed == 77] for seed in totals['seed']]
+    assert totals['release'].tolist() == [versions[seed == 77] for seed in totals['seed']]
 
 
 def test_a_report_names_the_releases_and_not_their_defaults(releases, tmp_path, monkeypatch):
     monkeypatch.setitem(OLD_BEHAVIOR, 'cluster.link.upload', '1 Gb/s')
-    results = with_new_seed(releases / LATEST, 'canceled', tmp_path)
+    results = with_new_seed(releases / LATEST, 'bandwidth_trace', tmp_path)
     labels = {variant.label for variant in group(results.runs)}
-    assert labels == {f'canceled, Bosphorus {release}' for release in NAMES}
+    assert labels == {f'bandwidth_trace, Bosphorus {release}' for release in NAMES}
     text = results.report(tmp_path / 'report.md').read_text('utf-8')
     assert all(f'Bosphorus {release}' in text for release in NAMES)
 
@@ -63,7 +70,9 @@ def test_two_versions_of_one_format_are_separate(tmp_path):
     }
 
 
-@pytest.mark.parametrize(('version', 'name'), [('0.11.0', 'long_outage'), ('0.14.0', 'canceled')])
+@pytest.mark.parametrize(
+    ('version', 'name'), [('0.11.0', 'long_outage'), ('0.14.0', 'canceled'), ('0.15.0', 'tasks')]
+)
 def test_a_file_selects_its_runs_despite_changed_defaults(releases, monkeypatch, version, name):
     monkeypatch.setitem(OLD_BEHAVIOR, 'cluster.link.upload', '1 Gb/s')
     home = releases / COMMITS[version]
@@ -72,13 +81,16 @@ def test_a_file_selects_its_runs_despite_changed_defaults(releases, monkeypatch,
 
 
 @pytest.mark.parametrize('line', ['  sharing: none\n', '  scale: {bandwidth: 2}\n'])
-def test_an_edited_file_does_not_select_the_runs_of_an_earlier_release(releases, tmp_path, line):
-    home = releases / LATEST
-    file = tmp_path / 'messaging.yaml'
+@pytest.mark.parametrize(('version', 'name'), [('0.14.0', 'messaging'), ('0.15.0', 'rerouted')])
+def test_an_edited_file_does_not_select_the_runs_of_an_earlier_release(
+    releases, tmp_path, version, name, line
+):
+    home = releases / COMMITS[version]
+    file = tmp_path / f'{name}.yaml'
     text = (home / 'inputs' / file.name).read_text()
     file.write_text(text.replace('cluster:\n', f'cluster:\n{line}'))
     with pytest.raises(RunFolderError, match='closest run differs in `cluster'):
-        bosphorus.load(home / 'runs/messaging', scenario=file)
+        bosphorus.load(home / 'runs' / name, scenario=file)
 
 
 def test_columns_and_tables_that_earlier_runs_lack_are_named(releases, tmp_path):

@@ -11,19 +11,18 @@ import bosphorus
 from bosphorus.analysis.arrangement.groups import flatten
 from bosphorus.analysis.reading.load import load
 from bosphorus.simulator.diagnostics.errors import ScenarioError
-from bosphorus.simulator.results.formats.format11_options import OLD_BEHAVIOR
+from bosphorus.simulator.results.formats.format12_options import OLD_BEHAVIOR
 from bosphorus.simulator.results.settings import lookup
 from bosphorus.simulator.scenario.load import load as load_scenario
-from tests.compatibility.conftest import LATEST, stored_studies
+from tests.compatibility.conftest import COMMITS, LATEST, stored_studies
 
 pytestmark = pytest.mark.filterwarnings('ignore::bosphorus.BosphorusWarning')
 
 CORRECTED = Path(__file__).with_name('corrected.txt')
 NOT_RESULTS = {'wall_seconds', 'messages_per_wall_second'}
 STUDIES = [
-    *('backdoors', 'bypass/direct', 'canceled', 'launches', 'messaging', 'own_algorithm'),
-    *('search', 'short_keys', 'trace', 'what_if'),
-    pytest.param('lora', marks=pytest.mark.torch),
+    *('assumed_tcp', 'bandwidth_trace', 'own_schedule', 'personal', 'replayed', 'rerouted'),
+    'tasks',
 ]
 
 
@@ -40,9 +39,6 @@ def is_corrected(run, key):
 @pytest.mark.slow
 @pytest.mark.parametrize('study', STUDIES)
 def test_the_latest_release_reruns_with_its_results(releases, tmp_path, study):
-    if study == 'lora':
-        pytest.importorskip('transformers')
-        pytest.importorskip('peft')
     runs = load(releases / LATEST / 'runs' / study).runs
     assert runs
     for run in runs:
@@ -98,7 +94,7 @@ def test_a_rerun_gets_todays_default(release, monkeypatch):
 def test_a_deleted_option_is_rejected_unless_its_behavior_remains(
     releases, tmp_path, key, remaining, deleted
 ):
-    [stored] = load(releases / LATEST / 'runs/messaging/ring').runs
+    [stored] = load(releases / COMMITS['0.14.0'] / 'runs/messaging/ring').runs
     file = shutil.copytree(stored.folder, tmp_path / 'run') / 'scenario.yaml'
     manifest = file.with_name('manifest.json')
     # Without its checksums, the edited scenario does not count as damaged.
