@@ -29,6 +29,7 @@ from bosphorus.simulator.training.runtime.lazy.vectors import (
     DONE,
     Contribution,
     Vector,
+    placed,
 )
 
 EMPTY = np.empty(0, np.float32)
@@ -144,7 +145,7 @@ class Training(Batched, Skippable):
             for vector in vectors
         ]
         if vectors[0].graph.memory is not None:
-            rows = [*map(Vector.placed, vectors, rows)]
+            rows = [*map(placed, vectors, rows)]
         self._started = self._begin(rows, among_others=True)
 
     def _begin(
