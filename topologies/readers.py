@@ -8,6 +8,7 @@ from __future__ import annotations
 import re
 from collections.abc import Callable, Hashable, Mapping, Sequence
 from functools import partial
+from importlib import import_module
 from pathlib import Path
 from typing import Any
 from xml.etree.ElementTree import ParseError
@@ -24,6 +25,9 @@ from bosphorus.simulator.files.xml import read_xml_text
 from bosphorus.topologies import graphs
 from bosphorus.topologies.edge_lists import read_edges
 from bosphorus.topologies.raw import MAX_BYTES, RawEdge, RawGraph
+
+SIMGRID = 'bosphorus.topologies.simgrid'
+"""The extension that reads `.xml` files. Like a component, it is named here and loaded on demand."""
 
 
 def read(path: str, hosts: int | None = None, *, is_overlay: bool = False) -> RawGraph:
@@ -42,15 +46,13 @@ def read(path: str, hosts: int | None = None, *, is_overlay: bool = False) -> Ra
     TopologyError
         If the file cannot be read in that format.
     """
-    from bosphorus.topologies.simgrid import simgrid
-
     edge_list = partial(_edge_list, is_overlay=is_overlay)
     readers: dict[str, Callable[[str], RawGraph]] = {
         '.graphml': _graphml,
         '.gml': _gml,
         '.json': _json,
         '.csv': edge_list,
-        '.xml': lambda platform: simgrid(platform, hosts),
+        '.xml': lambda platform: import_module(SIMGRID).simgrid(platform, hosts),
         **dict.fromkeys(('.tsv', '.txt', '.edges', '.edgelist'), edge_list),
     }
     reader = readers.get(Path(path).suffix.lower())
@@ -61,6 +63,11 @@ def read(path: str, hosts: int | None = None, *, is_overlay: bool = False) -> Ra
         )
     check_size(path, TopologyError, MAX_BYTES)
     return reader(path)
+
+
+def platform_files(path: Path) -> list[Path]:
+    """Return the existing files that a SimGrid platform refers to."""
+    return [file for file in import_module(SIMGRID).profile_files(path) if file.is_file()]
 
 
 def from_pairs(pairs: Sequence[Sequence[int | str]]) -> RawGraph:

@@ -69,7 +69,7 @@ def show_plan(
     """
     from bosphorus.simulator.sweep.estimate import total_seconds
     from bosphorus.simulator.sweep.fit import StudyNeeds, rough_bytes
-    from bosphorus.simulator.sweep.launch import is_finished
+    from bosphorus.simulator.sweep.inputs import is_finished
 
     todo = [job for job in jobs if not is_finished(job)]
     if not is_local:  # a remote worker has no stored runs to replay

@@ -103,9 +103,9 @@ def companion_files(path: Path) -> list[Path]:
     """
     path = with_variant_folder(path)
     if path.suffix.lower() == '.xml' and path.is_file():
-        from bosphorus.topologies.simgrid import profile_files
+        from bosphorus.topologies.readers import platform_files
 
-        return [file for file in profile_files(path) if file.is_file()]
+        return platform_files(path)
     if path.is_file():
         return []
     from bosphorus.simulator.learning.data.huggingface_loading import dataset_files

@@ -18,7 +18,7 @@ from bosphorus.simulator.results.unequal_terms import unequal_terms_warnings
 from bosphorus.simulator.sweep import Elsewhere, Job, Outcome, Watcher, sweep
 from bosphorus.simulator.sweep.devices import assign_devices, other_device_notices
 from bosphorus.simulator.sweep.environment import Environment
-from bosphorus.simulator.sweep.inputs import stored_result
+from bosphorus.simulator.sweep.inputs import is_finished
 from bosphorus.simulator.sweep.observers import Observers, observing
 from bosphorus.simulator.sweep.plan import Planner, plan
 from bosphorus.simulator.sweep.reuse import reuse_warnings
@@ -49,11 +49,6 @@ class _Silent(Watcher):
             self.restarts.append(Diagnostic(f'Run {job.identity.id}: {message}', message.kind))
         elif message.kind in ('not_repeatable', 'not_resumable'):
             self.restarts.append(f'{job.identity.scenario}: {message}')
-
-
-def is_finished(job: Job) -> bool:
-    """Return whether the job's results are already stored and intact."""
-    return stored_result(job) is not None
 
 
 def print_warnings(specs: Sequence[RunSpec]) -> None:

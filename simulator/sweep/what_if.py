@@ -16,8 +16,8 @@ from bosphorus.simulator.scenario.checks import check
 from bosphorus.simulator.scenario.reading.comparison import compared_metric
 from bosphorus.simulator.scenario.tools.changes import changed_runs
 from bosphorus.simulator.signatures import Plugin
+from bosphorus.simulator.sweep.inputs import is_finished
 from bosphorus.simulator.sweep.job import Job, Outcome
-from bosphorus.simulator.sweep.launch import is_finished
 from bosphorus.simulator.sweep.plan import Planner, plan
 from bosphorus.simulator.sweep.search import search_group_of
 

@@ -16,7 +16,7 @@ from bosphorus.simulator.scenario.sections.batches import batch_sizes
 from bosphorus.simulator.scenario.tools.changes import learning_depends_on_timing
 from bosphorus.simulator.sweep.estimate import Estimate
 from bosphorus.simulator.sweep.single_job import one_thread
-from bosphorus.simulator.training.federated.options import client_count
+from bosphorus.simulator.training.options import client_count
 
 LONG_ROUND_FLOPS = 3e11  # about ten seconds on one core, and a trial needs two rounds
 TIMED_SECONDS = 1.5

@@ -403,3 +403,14 @@ def document_options(doc: str, options: Mapping[str, inspect.Parameter]) -> str:
         f'{option.name} : option\n    {descriptions[name]}' for name, option in options.items()
     ]
     return '\n'.join([inspect.cleandoc(doc), '', 'Other Parameters', '-' * 16, *lines])
+
+
+def client_count(value: float, clients: int) -> int:
+    """Convert a count or a fraction to a number of clients, at least 1.
+
+    Examples
+    --------
+    >>> client_count(10, 200), client_count(0.1, 200), client_count(0.001, 200)
+    (10, 20, 1)
+    """
+    return value if isinstance(value, int) else max(1, round(value * clients))

@@ -20,9 +20,10 @@ from bosphorus.simulator.signatures import Choice
 from bosphorus.simulator.training.declaration.algorithm import choose_programs
 from bosphorus.simulator.training.diagnosis.finished_run import FinishedRun
 from bosphorus.simulator.training.diagnosis.late_peers import warn_of_late_peers
+from bosphorus.simulator.training.diagnosis.sample_weights import warn_of_sample_weights
 from bosphorus.simulator.training.gossip import checks
 from bosphorus.simulator.training.gossip.untuned import warn_of_untuned_step
-from bosphorus.simulator.training.gossip.weight_checks import warn_of_sample_weights, weights_of
+from bosphorus.simulator.training.gossip.weight_checks import weights_of
 from bosphorus.simulator.training.runtime import Programs
 
 

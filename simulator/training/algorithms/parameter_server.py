@@ -21,13 +21,14 @@ from annotated_types import Ge
 
 from bosphorus.simulator.registry import CLOCKS
 from bosphorus.simulator.signatures import Choice
+from bosphorus.simulator.training.clock_rule import ClockRule
 from bosphorus.simulator.training.declaration.algorithm import algorithm
 from bosphorus.simulator.training.runtime import Node, Steps, joined
 from bosphorus.simulator.training.server import checks
 from bosphorus.simulator.training.server.bookkeeping import Collector, create_collector
 from bosphorus.simulator.training.server.cache import compute_on_cache, send_for_caching
 from bosphorus.simulator.training.server.canceling import CancelingCollector, compute_on_newest
-from bosphorus.simulator.training.server.policies import ClockRule, clock_rule
+from bosphorus.simulator.training.server.policies import clock_rule
 from bosphorus.simulator.training.server.properties import PROPERTIES
 from bosphorus.simulator.training.server.shards import compute_in_step
 

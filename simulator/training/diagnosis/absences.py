@@ -3,12 +3,14 @@
 from __future__ import annotations
 
 from collections.abc import Collection
+from enum import auto
 from typing import TYPE_CHECKING, Any
 
 from bosphorus.simulator.results.unequal_terms import Absence
+from bosphorus.simulator.training.diagnosis.tallies import Tally
 
 if TYPE_CHECKING:
-    from bosphorus.simulator.training.experiment import Experiment
+    from bosphorus.simulator.cluster.cluster import Cluster
     from bosphorus.simulator.training.options import Settings
     from bosphorus.simulator.training.runtime.execution.state import NodeState, Roster
 
@@ -16,9 +18,9 @@ if TYPE_CHECKING:
 class AbsenceLog:
     """Records the senders without which `Node.collect` has returned."""
 
-    def __init__(self, experiment: Experiment, settings: Settings, roster: Roster):
-        self._cluster = experiment.cluster
-        self._is_custom = experiment.has_custom_programs
+    def __init__(self, cluster: Cluster, settings: Settings, roster: Roster, *, is_custom: bool):
+        self._cluster = cluster
+        self._is_custom = is_custom
         self._settings = settings
         self._roster = roster
         self._skipped: set[Absence] = set()
@@ -71,3 +73,10 @@ class AbsenceLog:
 
     def _record_crash(self, _device: int) -> None:
         self._has_crash = True
+
+
+class Models(Tally):
+    """The tallies of gossip rounds, each paired with the id of a sender."""
+
+    MIXED = auto()
+    LATE = auto()

@@ -10,7 +10,6 @@ from typing import TYPE_CHECKING, NamedTuple
 if TYPE_CHECKING:
     from bosphorus.simulator.learning.arrays import Integers
     from bosphorus.simulator.signatures import Choice
-    from bosphorus.simulator.training.runtime import Node
 
 
 class Population(NamedTuple):
@@ -48,8 +47,3 @@ class Counters:
     samples_other_workers: bool = False  # whether `node.samples` named another node
     selects_per_round: bool = False  # whether a `Server` runs synchronous rounds
     populations: dict[int, Population] = field(default_factory=dict)  # by server, if it samples
-
-
-def counters_of(node: Node) -> Counters:
-    """Return the counters of the run that *node* belongs to."""
-    return node._services.summary.counters  # noqa: SLF001 - not a part of the plug-in API

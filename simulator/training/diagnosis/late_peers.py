@@ -4,26 +4,20 @@ from __future__ import annotations
 
 from collections import Counter
 from collections.abc import Iterable
-from enum import auto
 from itertools import compress
 from typing import Any
 
 import numpy as np
 
 from bosphorus.simulator.diagnostics.notices import warn
+from bosphorus.simulator.training.diagnosis.absences import Models
 from bosphorus.simulator.training.diagnosis.finished_run import FinishedRun
-from bosphorus.simulator.training.diagnosis.losses import RESEND_ADVICE, Losses
-from bosphorus.simulator.training.diagnosis.tallies import Tally, reads
+from bosphorus.simulator.training.diagnosis.losses import RESEND_ADVICE
+from bosphorus.simulator.training.diagnosis.tallies import reads
+from bosphorus.simulator.training.metering.losses import Losses
 
 MIN_ON_TIME = 0.75  # fraction of a peer's models that is mixed, relative to the mean over peers
 RESEND_IN_TIME = f'{RESEND_ADVICE} The `timeout` must leave time for them.'
-
-
-class Models(Tally):
-    """The tallies of gossip rounds, each paired with the id of a sender."""
-
-    MIXED = auto()
-    LATE = auto()
 
 
 def models_by_sender(run: FinishedRun) -> tuple[Counter[int], Counter[int]]:

@@ -15,8 +15,8 @@ from bosphorus.simulator.training.federated.options import (
     ClientOptions,
     CountOrFraction,
     EpochsOrDistribution,
-    client_count,
 )
+from bosphorus.simulator.training.options import client_count
 from bosphorus.simulator.training.run_info import RunInfo
 from bosphorus.simulator.training.runtime import Node, Steps
 from bosphorus.simulator.training.runtime.execution.programs import Program, Programs

@@ -16,6 +16,7 @@ from bosphorus.simulator.diagnostics.notices import warn
 from bosphorus.simulator.registry import LAWS, SAMPLERS
 from bosphorus.simulator.signatures import Choice, Plain
 from bosphorus.simulator.training.federated.polling import answer_polls
+from bosphorus.simulator.training.options import client_count
 from bosphorus.simulator.training.run_info import RunInfo
 from bosphorus.simulator.training.runtime import Message, Node, Steps, Vector
 from bosphorus.simulator.units import Seconds, parse_percentage
@@ -57,17 +58,6 @@ class _CountOrFraction(Plain):
 
 
 CountOrFraction = Annotated[int | float, _CountOrFraction()]
-
-
-def client_count(value: float, clients: int) -> int:
-    """Convert a count or a fraction to a number of clients, at least 1.
-
-    Examples
-    --------
-    >>> client_count(10, 200), client_count(0.1, 200), client_count(0.001, 200)
-    (10, 20, 1)
-    """
-    return value if isinstance(value, int) else max(1, round(value * clients))
 
 
 def polls_clients(sampler: Choice) -> bool:

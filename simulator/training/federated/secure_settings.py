@@ -11,7 +11,8 @@ from pydantic import ConfigDict, Field
 
 from bosphorus.simulator.aliases import Alias
 from bosphorus.simulator.signatures.options import AliasedModel
-from bosphorus.simulator.training.federated.options import CountOrFraction, client_count
+from bosphorus.simulator.training.federated.options import CountOrFraction
+from bosphorus.simulator.training.options import client_count
 from bosphorus.simulator.units import Seconds
 
 DEFAULT_LEVELS = 2**22

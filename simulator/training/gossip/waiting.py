@@ -10,8 +10,8 @@ from bosphorus.simulator.diagnostics.notices import warn
 from bosphorus.simulator.signatures import Choice
 from bosphorus.simulator.training.diagnosis.finished_run import FinishedRun
 from bosphorus.simulator.training.diagnosis.late_peers import models_by_sender
-from bosphorus.simulator.training.diagnosis.losses import Losses
 from bosphorus.simulator.training.gossip.mixing import can_mix, spare_neighbors
+from bosphorus.simulator.training.metering.losses import Losses
 from bosphorus.simulator.training.runtime import Node, Steps
 
 MAX_LOST = 0.05  # fraction of the models of live peers; a recovery from a crash loses fewer

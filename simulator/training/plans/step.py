@@ -10,11 +10,11 @@ import numpy as np
 from bosphorus.simulator.cluster.cluster import LinkSettings
 from bosphorus.simulator.cluster.devices.profile import DeviceProfile
 from bosphorus.simulator.cluster.engine.fabric import Fabric
+from bosphorus.simulator.cluster.engine.task_times import Rows
 from bosphorus.simulator.cluster.networking.network import Network
 from bosphorus.simulator.cluster.networking.tcp_summary import tcp_limits
 from bosphorus.simulator.learning.arrays import Floats
 from bosphorus.simulator.learning.profiles.architecture import Architecture
-from bosphorus.simulator.placement.executor import Rows
 from bosphorus.simulator.training.plans.gpu_memory import GpuMemory, peak_memory
 from bosphorus.simulator.training.plans.graph import StepGraph
 from bosphorus.simulator.training.plans.layout import Layout, remaining_bandwidth

@@ -4,11 +4,11 @@ from __future__ import annotations
 
 from collections.abc import Mapping, Sequence
 
+from bosphorus.simulator.training.clock_rule import ClockRule
 from bosphorus.simulator.training.runtime import Message, Node, Steps, joined
 from bosphorus.simulator.training.runtime.execution.work import Work
 from bosphorus.simulator.training.runtime.messaging.messages import Sent
 from bosphorus.simulator.training.server.bookkeeping import Collector, WorkerTracker
-from bosphorus.simulator.training.server.policies import ClockRule
 
 
 def compute_on_newest(node: Node, shards: Mapping[int, slice]) -> Steps:

@@ -11,12 +11,13 @@ from bosphorus.simulator.registry import CLOCKS
 from bosphorus.simulator.registry.formula import Formula
 from bosphorus.simulator.registry.message_load import MessageLoad
 from bosphorus.simulator.signatures import Choice
+from bosphorus.simulator.training.clock_rule import ClockRule, Standing
 from bosphorus.simulator.training.declaration.checks import uses_low_rank
 from bosphorus.simulator.training.options import MEAN
 from bosphorus.simulator.training.prediction.approximate import Approximate
 from bosphorus.simulator.training.run_info import ELEMENT, RunInfo
 from bosphorus.simulator.training.runtime.messaging.pipelines import stripes, workers_by_machine
-from bosphorus.simulator.training.server.policies import ClockRule, Standing, clock_rule
+from bosphorus.simulator.training.server.policies import clock_rule
 
 BSP = CLOCKS.choice('bsp')
 

@@ -10,8 +10,8 @@ from unittest.mock import patch
 import numpy as np
 
 from bosphorus.simulator.compression.largest import largest
+from bosphorus.simulator.training.clock_rule import ClockRule
 from bosphorus.simulator.training.runtime.messaging.channel import Channel
-from bosphorus.simulator.training.server.policies import ClockRule
 from tests.claims.harness import train
 
 SEEDS = range(3)

@@ -11,8 +11,8 @@ from typing import Any
 import numpy as np
 
 from bosphorus.simulator.diagnostics.errors import AlgorithmError
-from bosphorus.simulator.learning import Samples
-from bosphorus.simulator.training.experiment import Experiment
+from bosphorus.simulator.learning import Learning, Samples
+from bosphorus.simulator.training.progress.scoreboard import Scoreboard
 from bosphorus.simulator.training.runtime.execution.state import NodeState, Roster, Scored
 from bosphorus.simulator.training.runtime.lazy.graph import Graph
 from bosphorus.simulator.training.runtime.lazy.vectors import Vector, trained_statistics
@@ -23,8 +23,8 @@ AsModel = Callable[[str, Any, int], Vector]
 class AssignedModels:
     """Resolves the values of `Node.scored` to one model per worker."""
 
-    def __init__(self, experiment: Experiment, roster: Roster, graph: Graph):
-        self._experiment = experiment
+    def __init__(self, board: Scoreboard, learning: Learning, roster: Roster, graph: Graph):
+        self._board, self._learning = board, learning
         self._workers = frozenset(roster.workers)
         self._graph = graph
         self._assigners: dict[NodeState, None] = {}  # in the order of their last assignment
@@ -39,7 +39,7 @@ class AssignedModels:
         return not (type(node.scored) is Vector and node.keeps_model)
 
     def _validated(self, node: NodeState, value: Any, as_model: AsModel) -> Scored:
-        dimension = self._experiment.parameters
+        dimension = self._learning.model.dimension
         if value is None:
             return None
         if isinstance(value, Mapping):
@@ -86,13 +86,13 @@ class AssignedModels:
         """Return for each worker the candidate with the lowest loss on its training samples."""
         self._graph.settle(candidates)
         choose = partial(self._choose, candidates, trained_statistics(candidates), workers)
-        rows = self._experiment.scoreboard.observe(choose)
+        rows = self._board.observe(choose)
         return {worker.id: candidates[row] for worker, row in zip(workers, rows, strict=True)}
 
     def _choose(
         self, candidates: Sequence[Vector], statistics: Any, workers: Sequence[NodeState]
     ) -> list[int]:
-        learning = self._experiment.learning
+        learning = self._learning
         inputs, targets = learning.data.train
         stack = np.stack([candidate.value for candidate in candidates])
         running = statistics.value if statistics else None

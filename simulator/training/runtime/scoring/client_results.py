@@ -14,13 +14,13 @@ from bosphorus.simulator.diagnostics.notices import warn
 from bosphorus.simulator.learning import Evaluation, Learning, Samples
 from bosphorus.simulator.learning.arrays import DIVERGENCE, Floats, Integers
 from bosphorus.simulator.results.measures import CLIENT_DATA
-from bosphorus.simulator.training.experiment import Experiment
 from bosphorus.simulator.training.progress.evaluations import (
     MAX_CURVE_CLIENTS,
     ScoredModel,
     Snapshot,
 )
 from bosphorus.simulator.training.progress.monitors import Monitor
+from bosphorus.simulator.training.progress.scoreboard import Scoreboard
 from bosphorus.simulator.training.runtime.execution.state import Roster
 from bosphorus.simulator.training.runtime.scoring.evaluation import spread_evenly
 from bosphorus.simulator.training.runtime.scoring.personal import (
@@ -38,11 +38,16 @@ class ClientResults(Monitor):
     """Collects the per-client results of a run for its summary."""
 
     def __init__(
-        self, experiment: Experiment, roster: Roster, personal: PersonalEvaluator, summary: Summary
+        self,
+        board: Scoreboard,
+        learning: Learning,
+        roster: Roster,
+        personal: PersonalEvaluator,
+        summary: Summary,
     ):
-        self._learning = experiment.learning
-        self._board = experiment.scoreboard
-        self._evaluations = experiment.scoreboard.evaluations
+        self._learning = learning
+        self._board = board
+        self._evaluations = board.evaluations
         self._clients = [roster.nodes[worker] for worker in roster.workers]
         self._personal = personal
         self._summary = summary

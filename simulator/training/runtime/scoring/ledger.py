@@ -7,7 +7,8 @@ from collections.abc import Sequence
 from itertools import chain
 from typing import NamedTuple
 
-from bosphorus.simulator.training.experiment import Experiment
+from bosphorus.simulator.training.progress.schedule_clock import ScheduleClock
+from bosphorus.simulator.training.progress.scoreboard import Scoreboard
 from bosphorus.simulator.training.runtime.execution.state import NodeState, Roster
 from bosphorus.simulator.training.runtime.lazy.vectors import Contribution, OwnWork, samples_of
 from bosphorus.simulator.training.runtime.messaging.messages import (
@@ -38,12 +39,20 @@ class Ledger:
         Whether the evaluated models are those of servers.
     """
 
-    def __init__(self, experiment: Experiment, roster: Roster, *, on_servers: bool):
-        self._cluster = experiment.cluster
-        self._board = experiment.scoreboard
-        self._scopes = experiment.scoreboard.evaluations.scopes
+    def __init__(
+        self,
+        board: Scoreboard,
+        roster: Roster,
+        schedule_clock: ScheduleClock | None,
+        *,
+        on_servers: bool,
+        may_filter: bool,
+    ):
+        self._cluster = board.cluster
+        self._board = board
+        self._scopes = board.evaluations.scopes
         self._scopes['train_loss'] = {'model': 'global'}  # until a worker takes local steps
-        self._schedule_clock = experiment.schedule_clock
+        self._schedule_clock = schedule_clock
         self._roster = roster
         self._on_servers = on_servers
         workers = [roster.nodes[worker] for worker in roster.workers if worker in roster.nodes]
@@ -53,7 +62,7 @@ class Ledger:
         self._used_late: list[Contribution] = []  # after the end of the round that listed them
         self._unsent_steps = Counter[int]()  # local steps not yet communicated, per round
         self.credited_unsent = 0  # those of the last round, which must not count again
-        self._may_filter = experiment.has_custom_programs
+        self._may_filter = may_filter
         self.left_out = Counter[int]()  # computations that a server read but did not use, by worker
 
     def record(self, node: NodeState, round_: int, *, is_scored: bool) -> None:

@@ -17,8 +17,8 @@ from bosphorus.simulator.learning import Optimizer
 from bosphorus.simulator.learning.optimizers.optimizer import rule_of
 from bosphorus.simulator.learning.requests import GRADIENT
 from bosphorus.simulator.signatures import Choice
-from bosphorus.simulator.training.experiment import Experiment
 from bosphorus.simulator.training.progress.monitors import Monitor
+from bosphorus.simulator.training.progress.scoreboard import Scoreboard
 from bosphorus.simulator.training.runtime.lazy.vectors import Contribution, Vector, mean_steps
 
 
@@ -46,8 +46,10 @@ def relative_lr(optimizer: Optimizer | None, unit: float) -> float:
 class StepSize(Monitor):
     """Relates the `steps` of the final model to the gradients that the rounds have used."""
 
-    def __init__(self, experiment: Experiment, server_optimizer: Choice | None):
-        self._experiment = experiment
+    def __init__(
+        self, board: Scoreboard, optimizer: Choice | None, server_optimizer: Choice | None
+    ):
+        self._board, self._optimizer = board, optimizer
         self._server_optimizer = server_optimizer
         self._steps = 0.0
         self._personal_steps = 0  # they are not meant to enter the global model
@@ -62,7 +64,7 @@ class StepSize(Monitor):
 
     def after_scoring(self, contributions: Sequence[Contribution]) -> None:
         """Count the rounds for which each worker has worked on its part of *contributions*."""
-        round_ = self._experiment.scoreboard.rounds
+        round_ = self._board.rounds
         if contributions:
             self._rounds += 1
             self._trains_locally |= contributions[0].optimizer is not GRADIENT
@@ -83,11 +85,10 @@ class StepSize(Monitor):
         *calls_apply* is whether `node.apply` used the scenario's optimizers, and
         *replaces_optimizer* is whether the server optimizer received gradients.
         """
-        experiment = self._experiment
-        gradients = experiment.scoreboard.steps * len(experiment.workers) - self._personal_steps
+        gradients = self._board.steps * len(self._board.cluster.workers) - self._personal_steps
         if not (self._rounds and gradients > 0 and isfinite(self._steps) and self._steps > 0):
             return None
-        choices = experiment.optimizer_choice, self._server_optimizer
+        choices = self._optimizer, self._server_optimizer
         inner, outer = (choice.expanded if choice else None for choice in choices)
         if replaces_optimizer:
             inner, outer = outer, None

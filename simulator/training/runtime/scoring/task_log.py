@@ -13,7 +13,8 @@ from bosphorus.simulator.training.progress.monitors import Monitor
 from bosphorus.simulator.training.runtime.lazy.vectors import Contribution
 
 if TYPE_CHECKING:
-    from bosphorus.simulator.training.experiment import Experiment
+    from bosphorus.simulator.training.metering.staleness import MaxStaleness
+    from bosphorus.simulator.training.progress.scoreboard import Scoreboard
     from bosphorus.simulator.training.runtime.execution.state import NodeState
     from bosphorus.simulator.training.runtime.messaging.messages import Message
     from bosphorus.simulator.training.runtime.scoring.summary import Summary
@@ -80,11 +81,18 @@ class TaskLog(Monitor):
         Whether the run has a staleness even if all its updates are fresh.
     """
 
-    def __init__(self, experiment: Experiment, summary: Summary, *, is_federated: bool):
-        self._experiment = experiment
+    def __init__(
+        self,
+        board: Scoreboard,
+        max_staleness: MaxStaleness,
+        summary: Summary,
+        *,
+        is_federated: bool,
+    ):
+        self._max_staleness = max_staleness
         self._summary = summary
-        self._board = experiment.scoreboard
-        self._clock = experiment.clock
+        self._board = board
+        self._clock = board.cluster.clock
         self.records: list[TaskRecord] = []
         self.latest: dict[int, TaskRecord] = {}
         self.declares_late = False
@@ -226,11 +234,11 @@ class TaskLog(Monitor):
                 self.decide(record, 'late')
 
     def _write_table(self) -> None:
-        recorder = self._experiment.recorder
+        recorder = self._board.cluster.recorder
         records = self.records
         if not records or not recorder.wants('tasks'):
             return
-        for record in records if (cut := uncarried_bytes(self._experiment.cluster)) else ():
+        for record in records if (cut := uncarried_bytes(self._board.cluster)) else ():
             record.bytes -= sum(cut[id_].size for id_ in record.transfers if id_ in cut)
         now = self._clock.now
         columns = {
@@ -252,12 +260,12 @@ class TaskLog(Monitor):
         if 'mean_staleness' not in self._summary.sums and (self.is_asynchronous or any(values)):
             self._record_metric('staleness', used, values)
             for task in used:
-                self._experiment.max_staleness.record(task.client.device, task.staleness)
+                self._max_staleness.record(task.client.device, task.staleness)
 
     def _record_metric(self, name: str, tasks: Sequence[TaskRecord], values: Sequence[int]) -> None:
         """Record one value per task, at the time of its outcome, and their mean."""
         self._summary.pool(f'mean_{name}', sum(values), len(values))
-        record_metric = self._experiment.recorder.metric
+        record_metric = self._board.cluster.recorder.metric
         for task, value in zip(tasks, values, strict=True):
             if task.decided:
                 _, seconds, rounds, epochs = task.decided

@@ -9,6 +9,7 @@ from bosphorus.simulator.registry import ATTACKS, FAULTS, KINDS
 from bosphorus.simulator.scenario.schema import Scenario
 from bosphorus.simulator.seeds import Seeds
 from bosphorus.simulator.training.adversary import Adversary, Attackers
+from bosphorus.simulator.training.diagnosis.during_run import Diagnoses
 from bosphorus.simulator.training.options import Settings
 from bosphorus.simulator.training.runtime import Programs
 from bosphorus.simulator.training.runtime.compute.costs import ComputeCosts
@@ -44,7 +45,8 @@ def play(make_experiment):
             main, worker=worker, server=server, returns=returns, scored=scored, uses=uses
         )
         runtime = Runtime(experiment, programs, Settings(**(settings or {})), ComputeCosts)
-        runtime.run()
+        runtime.diagnoses = Diagnoses(runtime)
+        runtime.simulate()
         experiment.finish()
         return runtime
 

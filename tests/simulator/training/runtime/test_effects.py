@@ -35,7 +35,7 @@ def of_its_own(node, *, outer=OUTER):
 )
 def test_an_option_that_the_program_bypasses_gets_a_warning(play, name, value):
     def told(program):
-        return play(program, settings={name: value}).warnings()
+        return play(program, settings={name: value}).diagnoses.warnings()
 
     assert told(as_asked) == []
     [text] = told(of_its_own)
@@ -51,10 +51,10 @@ def test_a_mixing_rule_warns_that_it_does_not_apply_to_all_reduces(play):
             if number % 2:
                 node.model = yield node.all_reduce(node.model)
 
-    assert play(now_and_then).warnings() == []
+    assert play(now_and_then).diagnoses.warnings() == []
     [text] = play(
         now_and_then, settings={'traits': Traits(mixing=MIXES.choice('median'))}
-    ).warnings()
+    ).diagnoses.warnings()
     assert text.startswith('`aggregation` had no effect outside `node.mix`. `node.aggregate` and')
 
 
@@ -86,6 +86,6 @@ def test_recreating_an_optimizer_repeatedly_gets_a_warning(play, inner):
         for _ in node.rounds():
             yield from step(node, nesterov(lr=0.1))
 
-    assert play(once, stop={'rounds': 5}).warnings() == []
-    [text] = play(each_time, stop={'rounds': 5}).warnings()
+    assert play(once, stop={'rounds': 5}).diagnoses.warnings() == []
+    [text] = play(each_time, stop={'rounds': 5}).diagnoses.warnings()
     assert text.startswith('The programs create a new optimizer in every iteration')

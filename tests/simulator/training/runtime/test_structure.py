@@ -88,7 +88,7 @@ def test_a_cost_model_decides_the_time_of_every_step(make_experiment):
             yield node.train(node.model, 4)
 
     experiment = make_experiment(servers=0, stop={'rounds': 2})
-    Runtime(experiment, Programs(program), Settings(), OneSecondPerStep).run()
+    Runtime(experiment, Programs(program), Settings(), OneSecondPerStep).simulate()
     assert experiment.clock.now == 2 * 7
 
 

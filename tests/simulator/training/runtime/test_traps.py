@@ -69,7 +69,7 @@ def aggregated(play, weights, rule=None, scenario_rule='mean'):
 
     settings = {'aggregation': RULES.read(scenario_rule)}
     runtime = play(server, worker=worker, workers=3, stop={'rounds': 1}, settings=settings)
-    return results[0].value[0], runtime.warnings()
+    return results[0].value[0], runtime.diagnoses.warnings()
 
 
 @pytest.mark.parametrize('where', ['rule', 'scenario_rule'])
