@@ -1,7 +1,7 @@
 """Lists of the registered training algorithms, so that a new one is tested without being named."""
 
+from bosphorus.simulator.assembly.adversary import roles_of
 from bosphorus.simulator.registry import KINDS
-from bosphorus.simulator.scenario.build.adversary import roles_of
 
 
 def read_properties(name):

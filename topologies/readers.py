@@ -27,7 +27,7 @@ from bosphorus.topologies.edge_lists import read_edges
 from bosphorus.topologies.raw import MAX_BYTES, RawEdge, RawGraph
 
 SIMGRID = 'bosphorus.topologies.simgrid'
-"""The extension that reads `.xml` files. Like a component, it is named here and loaded on demand."""
+"""The extension that reads `.xml` files. Like a component, it is loaded by its name."""
 
 
 def read(path: str, hosts: int | None = None, *, is_overlay: bool = False) -> RawGraph:

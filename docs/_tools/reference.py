@@ -21,11 +21,11 @@ from bosphorus.simulator.cli.citations import link_repeated_citations
 from bosphorus.simulator.cli.markdown import GENERATED, docstring, inline, join, sections, table
 from bosphorus.simulator.cli.pages import field_rows, index_page, kind_page, nested_models
 from bosphorus.simulator.diagnostics.kinds import KINDS_BY_TOPIC
+from bosphorus.simulator.keys.schema import ScenarioFile
 from bosphorus.simulator.results.measures import CURVES, METRICS, SUMMARY_KEYS, standard_name
 from bosphorus.simulator.results.traces import NOTES
-from bosphorus.simulator.scenario.schema import ScenarioFile
 from bosphorus.simulator.signatures.describe import describe_type
-from bosphorus.simulator.training.runtime.execution.work import Work
+from bosphorus.simulator.training.basics.work import Work
 from bosphorus.simulator.training.runtime.node import Node
 
 REFERENCE = Path(__file__).parents[1] / 'reference'

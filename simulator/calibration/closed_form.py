@@ -14,16 +14,16 @@ import numpy as np
 from bosphorus.simulator.calibration.measurements import TrainingRow
 from bosphorus.simulator.cluster.devices.profile import DeviceProfile
 from bosphorus.simulator.collectives.tuning import Numbers, call_seconds, regular_links
-from bosphorus.simulator.training.plans.chunks import model_chunks
-from bosphorus.simulator.training.plans.costs import (
+from bosphorus.simulator.training.basics.gpus.chunks import model_chunks
+from bosphorus.simulator.training.basics.gpus.costs import (
     Call,
     activation_bytes,
     pass_cost,
     tensor_exposed,
     update_cost,
 )
-from bosphorus.simulator.training.plans.data_overlap import gradient_exposed, sharded_exposed
-from bosphorus.simulator.training.plans.exchange import copies_to_node, copies_within_node
+from bosphorus.simulator.training.basics.gpus.data_overlap import gradient_exposed, sharded_exposed
+from bosphorus.simulator.training.basics.gpus.exchange import copies_to_node, copies_within_node
 
 
 def estimate_step_seconds(row: TrainingRow, constants: DeviceProfile) -> Numbers:

@@ -24,8 +24,8 @@ from bosphorus.simulator.collectives.tuning import (
     regular_links,
 )
 from bosphorus.simulator.learning.arrays import Floats, Integers
-from bosphorus.simulator.training.plans.costs import overlaps_tensor
-from bosphorus.simulator.training.plans.gpu_memory import stage_memory
+from bosphorus.simulator.training.basics.gpus.costs import overlaps_tensor
+from bosphorus.simulator.training.basics.gpus.gpu_memory import stage_memory
 
 Bounds = Mapping[str, tuple[float, float]]
 Residuals = Callable[[DeviceProfile], Floats]

@@ -9,7 +9,7 @@ import numpy as np
 from bosphorus.simulator.cluster.devices.presets import GPUS
 from bosphorus.simulator.cluster.devices.profile import DeviceProfile
 from bosphorus.simulator.learning.profiles.architecture import Architecture
-from bosphorus.simulator.training.plans.plan import ParallelPlan
+from bosphorus.simulator.training.basics.gpus.plan import ParallelPlan
 
 OPERATIONS = ('all_reduce', 'all_gather', 'reduce_scatter')
 """The collectives that are modeled."""

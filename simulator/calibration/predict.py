@@ -11,10 +11,10 @@ from bosphorus.simulator.calibration.measurements import OPERATIONS, CollectiveR
 from bosphorus.simulator.cluster.cluster import LinkSettings
 from bosphorus.simulator.cluster.devices.profile import DeviceProfile
 from bosphorus.simulator.cluster.networking.network import Network
-from bosphorus.simulator.training.plans.costs import Call
+from bosphorus.simulator.training.basics.gpus.costs import Call
+from bosphorus.simulator.training.basics.gpus.patterns import GpuNetwork, Rings
+from bosphorus.simulator.training.basics.gpus.step import simulate_step
 from bosphorus.simulator.training.plans.margins import MemoryVerdict, plan_verdict
-from bosphorus.simulator.training.plans.patterns import GpuNetwork, Rings
-from bosphorus.simulator.training.plans.step import simulate_step
 from bosphorus.topologies.boxes import gpu_nodes
 
 LINK_LATENCY = 1.25e-6

@@ -26,7 +26,7 @@ from bosphorus.simulator.files import (
     read_text,
 )
 from bosphorus.simulator.learning.profiles.architecture import Architecture, LatentAttention
-from bosphorus.simulator.training.plans.plan import ParallelPlan
+from bosphorus.simulator.training.basics.gpus.plan import ParallelPlan
 from bosphorus.simulator.training.plans.validity import plan_errors, precision_errors
 
 MAX_GPUS = 131_072

@@ -118,8 +118,8 @@ def calibrate(
     from bosphorus.simulator.calibration import calibrate as calibration
     from bosphorus.simulator.calibration.tables import Overrides
     from bosphorus.simulator.diagnostics.notices import collect_warnings
+    from bosphorus.simulator.keys.sections.profile_file import format_profile
     from bosphorus.simulator.recording.files import write_text
-    from bosphorus.simulator.scenario.sections.profile_file import format_profile
 
     overrides = Overrides(**cluster)
     if not files and (plans is None or out is not None):

@@ -57,11 +57,11 @@ def check(
     """
     import json
 
+    from bosphorus.simulator.assembly.cluster import reuse_clusters
     from bosphorus.simulator.cli.contracts import check_plugins
     from bosphorus.simulator.host.memory import rare_collections
     from bosphorus.simulator.learning.data.downloads import without_downloads
     from bosphorus.simulator.registry.plugins import use_plugins
-    from bosphorus.simulator.scenario.build.cluster import reuse_clusters
     from bosphorus.simulator.scenario.tools.folders import sections
     from bosphorus.simulator.shipped import with_shipped_plugins
 
@@ -139,15 +139,15 @@ def _as_data(path: Path, specs: list[RunSpec]) -> dict[str, Any]:
 
 
 def _describe_run(spec: RunSpec) -> dict[str, Any]:
+    from bosphorus.simulator.assembly.predictions import predict_metrics
+    from bosphorus.simulator.assembly.run_info import samples_per_round
+    from bosphorus.simulator.assembly.setup import build_setup
     from bosphorus.simulator.learning.data.downloads import NotDownloadedError
     from bosphorus.simulator.learning.models import account
-    from bosphorus.simulator.scenario.build.predictions import predict_metrics
-    from bosphorus.simulator.scenario.build.run_info import samples_per_round
-    from bosphorus.simulator.scenario.build.setup import build_setup
     from bosphorus.simulator.scenario.tools.origins import origins
     from bosphorus.simulator.scenario.tools.readings import cluster_reading, data_reading
     from bosphorus.simulator.sweep.resources import run_resources
-    from bosphorus.simulator.training.prediction.approximate import approximate_names
+    from bosphorus.simulator.training.basics.prediction.approximate import approximate_names
 
     scenario = spec.scenario
     setup = build_setup(scenario)
@@ -186,7 +186,7 @@ def _describe_run(spec: RunSpec) -> dict[str, Any]:
 
 def _describe_run_without_data(spec: RunSpec) -> dict[str, Any]:
     """Return a partial summary of a run whose dataset has not been downloaded."""
-    from bosphorus.simulator.scenario.build.cluster import build_cluster_setup
+    from bosphorus.simulator.assembly.cluster import build_cluster_setup
     from bosphorus.simulator.scenario.tools.origins import origins
     from bosphorus.simulator.scenario.tools.readings import cluster_reading
 
@@ -371,8 +371,8 @@ def _show_warnings(specs: Sequence[RunSpec], runs: Sequence[Mapping[str, Any]]) 
 
 def _comparison_metric(specs: Sequence[RunSpec], runs: Sequence[Mapping[str, Any]]) -> Default:
     """Return the metric that the report will use to compare runs, and why it was chosen."""
+    from bosphorus.simulator.assembly.setup import scored_by
     from bosphorus.simulator.results.measures import Default, default_measure, is_attack_key
-    from bosphorus.simulator.scenario.build.setup import scored_by
     from bosphorus.simulator.scenario.reading.comparison import declared_metrics
     from bosphorus.simulator.scenario.tools.differences import differences
     from bosphorus.simulator.scenario.tools.origins import comparison_origin

@@ -36,8 +36,8 @@ def complete_scenario(
 
 def complete_word(_context: click.Context, _parameter: click.Parameter, start: str) -> list[str]:
     """Return the categories and sections, or else the components, whose name has this *start*."""
+    from bosphorus.simulator.keys.spelling import scenario_shape
     from bosphorus.simulator.registry import CATALOGUES
-    from bosphorus.simulator.scenario.spelling import scenario_shape
 
     shape = scenario_shape()
     sections = [key for key in shape.names if shape.at(key).names]

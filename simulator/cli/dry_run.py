@@ -108,8 +108,8 @@ def show_plan(
 
 def _estimate_all(jobs: Sequence[Job]) -> tuple[dict[Path, Estimate], list[Resources]]:
     """Return the cost of each job by its folder, including its snapshots, and each job's needs."""
+    from bosphorus.simulator.assembly.setup import build_setup
     from bosphorus.simulator.host.memory import total_memory
-    from bosphorus.simulator.scenario.build.setup import build_setup
     from bosphorus.simulator.sweep.estimate import Estimate, estimate
     from bosphorus.simulator.sweep.resources import run_resources
     from bosphorus.simulator.sweep.shared_training import expected_replays
@@ -171,7 +171,7 @@ def _phases(
     jobs: Sequence[Job], estimates: dict[Path, Estimate], processes: int | None
 ) -> list[_Phase]:
     """Split the runs as a sweep does: without *processes*, those that use a GPU run first."""
-    from bosphorus.simulator.sweep.launch import run_memory
+    from bosphorus.simulator.launch import run_memory
     from bosphorus.simulator.sweep.parallelism import gpu_processes, split_by_device
 
     if processes or not jobs:
@@ -194,7 +194,7 @@ def _describe_processes(phases: Sequence[_Phase]) -> str:
 
 
 def _cpu_processes(jobs: Sequence[Job], estimates: Sequence[Estimate]) -> int:
-    from bosphorus.simulator.sweep.launch import run_memory
+    from bosphorus.simulator.launch import run_memory
     from bosphorus.simulator.sweep.parallelism import Duration, process_limit, useful_processes
     from bosphorus.simulator.sweep.starter import expects_fork
 

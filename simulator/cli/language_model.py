@@ -12,7 +12,7 @@ from bosphorus.simulator.cli.options import RunsPath, with_plugins
 from bosphorus.simulator.diagnostics.errors import DataError
 
 if TYPE_CHECKING:
-    from bosphorus.simulator.scenario.build.trained import Trained
+    from bosphorus.simulator.assembly.trained import Trained
 
 
 RUN = RunsPath(file_okay=True)
@@ -35,7 +35,7 @@ def words(run: Path, word: tuple[str, ...], count: int, plugins: tuple[Path, ...
     To solve an analogy, pass three words A B C. The command then completes "A is to B as C is to
     ...".
     """
-    from bosphorus.simulator.learning.word_vectors import WordVectors
+    from bosphorus.simulator.learning.scores.word_vectors import WordVectors
 
     if len(word) not in (1, 3):
         raise click.UsageError(
@@ -70,7 +70,7 @@ def complete(run: Path, text: str, tokens: int, plugins: tuple[Path, ...]) -> No
     import numpy as np
 
     from bosphorus.simulator.learning.data.corpus import MARKS, numbers_of, tokens_of
-    from bosphorus.simulator.learning.decoding import continue_prompt
+    from bosphorus.simulator.learning.scores.decoding import continue_prompt
 
     trained = _load_trained_model(run, plugins)
     options, vocabulary = trained.options, trained.data.vocabulary
@@ -94,8 +94,8 @@ def complete(run: Path, text: str, tokens: int, plugins: tuple[Path, ...]) -> No
 
 
 def _load_trained_model(run: Path, plugins: Sequence[Path]) -> Trained:
+    from bosphorus.simulator.assembly.trained import Trained
     from bosphorus.simulator.registry.plugins import use_plugins
-    from bosphorus.simulator.scenario.build.trained import Trained
 
     with use_plugins(plugins):
         return Trained.of(run, 0)

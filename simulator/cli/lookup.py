@@ -56,7 +56,7 @@ def component(category: str, name: str) -> Record:
 
 def section_keys(path: str) -> list[Record] | None:
     """Describe the keys of the scenario section at *path*, or return None if it does not exist."""
-    from bosphorus.simulator.scenario.spelling import scenario_shape, split_key
+    from bosphorus.simulator.keys.spelling import scenario_shape, split_key
 
     shape = scenario_shape()
     for key in split_key(path) if path != 'scenario' else ():
@@ -76,7 +76,7 @@ def search(word: str) -> list[Record]:
 
 
 def _index() -> Iterator[Record]:
-    from bosphorus.simulator.scenario.spelling import scenario_shape
+    from bosphorus.simulator.keys.spelling import scenario_shape
 
     options: dict[tuple[str, str, str], Record] = {}
     for category in CATALOGUES:

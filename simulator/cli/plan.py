@@ -60,8 +60,8 @@ def plan(
     import json
     from textwrap import fill
 
+    from bosphorus.simulator.assembly.cluster import reuse_clusters
     from bosphorus.simulator.registry.plugins import use_plugins
-    from bosphorus.simulator.scenario.build.cluster import reuse_clusters
     from bosphorus.simulator.scenario.tools.planning import best_plans, load_open_scenario
 
     with use_plugins(plugins), reuse_clusters():

@@ -10,7 +10,7 @@ from typing import Any
 import numpy as np
 from numpy.typing import NDArray
 
-from bosphorus.simulator.collectives.replay import Round, replay
+from bosphorus.simulator.collectives.rounds import Round, replay
 from bosphorus.simulator.collectives.schedule import Schedule
 from bosphorus.simulator.diagnostics.errors import ScheduleError
 

@@ -12,7 +12,7 @@ import numpy as np
 from numpy.typing import NDArray
 
 from bosphorus.simulator.collectives.ranks import Ranks
-from bosphorus.simulator.collectives.replay import Round, replay
+from bosphorus.simulator.collectives.rounds import Round, replay
 from bosphorus.simulator.collectives.schedule import Schedule
 from bosphorus.simulator.diagnostics.errors import ScheduleError
 

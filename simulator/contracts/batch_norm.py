@@ -9,15 +9,15 @@ from typing import Any
 
 import numpy as np
 
+from bosphorus.simulator.assembly.experiment import build_learning
+from bosphorus.simulator.assembly.model_files import MODEL, read_model
+from bosphorus.simulator.assembly.setup import build_setup
 from bosphorus.simulator.contracts.check import Finding
 from bosphorus.simulator.contracts.runs import AS_IT_IS, run_spec, scenario_with, without_defaults
 from bosphorus.simulator.diagnostics.errors import ScenarioError
 from bosphorus.simulator.diagnostics.notices import stored_warnings
 from bosphorus.simulator.recording.folder import reason
 from bosphorus.simulator.scenario import RunSpec, load_text
-from bosphorus.simulator.scenario.build.experiment import build_learning
-from bosphorus.simulator.scenario.build.model_files import MODEL, read_model
-from bosphorus.simulator.scenario.build.setup import build_setup
 from bosphorus.simulator.scenario.spec import to_yaml
 from bosphorus.simulator.signatures import Choice
 

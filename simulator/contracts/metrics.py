@@ -17,7 +17,7 @@ from bosphorus.simulator.registry import CATALOGUES
 from bosphorus.simulator.registry.metrics import MetricProperties, ProbeProperties
 from bosphorus.simulator.signatures import Choice, Plugin
 from bosphorus.simulator.signatures.plugins import install_plugins
-from bosphorus.simulator.training.metrics.view import RunView
+from bosphorus.simulator.training.measurement.scores.view import RunView
 
 
 class Repeats(NamedTuple):

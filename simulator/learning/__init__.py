@@ -6,12 +6,12 @@ training algorithm needs; the components are listed in `bosphorus.simulator.regi
 
 from bosphorus.simulator.learning.arrays import freeze_array
 from bosphorus.simulator.learning.data import Dataset, Samples
+from bosphorus.simulator.learning.gradients.pool import GradientPool
+from bosphorus.simulator.learning.gradients.regularization import Regularization, regularization
 from bosphorus.simulator.learning.learning import Learning
 from bosphorus.simulator.learning.models import Evaluation, Gradients, Model
 from bosphorus.simulator.learning.optimizers import Optimizer
-from bosphorus.simulator.learning.pool import GradientPool
-from bosphorus.simulator.learning.regularization import Regularization, regularization
-from bosphorus.simulator.learning.schedules import Schedule
+from bosphorus.simulator.learning.optimizers.schedules import Schedule
 from bosphorus.simulator.learning.task import Task
 
 __all__ = [

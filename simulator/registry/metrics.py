@@ -73,7 +73,7 @@ class ProbeProperties(MetricProperties):
     has_layer_norms: bool = False
 
 
-_BUILTIN = 'bosphorus.simulator.training.metrics.components'
+_BUILTIN = 'bosphorus.simulator.training.measurement.scores.components'
 _UNDER_ATTACK = 'Remove it, because runs with a targeted attack, such as `backdoor`, record it.'
 
 RUN_METRICS = Catalogue(

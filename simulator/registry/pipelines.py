@@ -33,9 +33,9 @@ class PipelineScheduleProperties(Properties):
 PIPELINE_SCHEDULES = Catalogue(
     'pipeline schedule',
     {
-        'gpipe': ('bosphorus.simulator.training.plans.schedules:gpipe', Alias('fill_drain')),
+        'gpipe': ('bosphorus.simulator.training.basics.gpus.schedules:gpipe', Alias('fill_drain')),
         '1f1b': (
-            'bosphorus.simulator.training.plans.schedules:one_f_one_b',
+            'bosphorus.simulator.training.basics.gpus.schedules:one_f_one_b',
             Alias('one_forward_one_backward'),
         ),
     },

@@ -15,7 +15,7 @@ OPERATION_GRAPHS = Catalogue(
         'encoder_decoder': 'bosphorus.simulator.placement.generators:encoder_decoder',
         'json': 'bosphorus.simulator.placement.files:json',
         'csv': 'bosphorus.simulator.placement.files:csv',
-        'model': 'bosphorus.simulator.training.parallel.model_graph:model',
+        'model': 'bosphorus.simulator.training.algorithms.parallel.model_graph:model',
     },
     Properties,
 )
@@ -69,8 +69,10 @@ PLACEMENTS = Catalogue(
         **_STARTS,
         'simulated_annealing': 'bosphorus.simulator.placement.annealing:simulated_annealing',
         'exhaustive': 'bosphorus.simulator.placement.exhaustive:exhaustive',
-        'learned': 'bosphorus.simulator.training.workloads.learned_placement:learned',
-        'random_search': 'bosphorus.simulator.training.workloads.learned_placement:random_search',
+        'learned': 'bosphorus.simulator.training.algorithms.workloads.learned_placement:learned',
+        'random_search': (
+            'bosphorus.simulator.training.algorithms.workloads.learned_placement:random_search'
+        ),
     },
     PlacementProperties,
 )

@@ -13,6 +13,7 @@ from pathlib import Path
 from time import perf_counter
 from typing import TYPE_CHECKING, Any
 
+from bosphorus.simulator.assembly.inputs import entries_used
 from bosphorus.simulator.identity.input_log import InputLog
 from bosphorus.simulator.learning.optimizers.optimizer import module_update
 from bosphorus.simulator.recording.store import Store, StoreError
@@ -21,15 +22,14 @@ from bosphorus.simulator.results.stored_paths import absolute_path
 from bosphorus.simulator.resume.header import Head, read_head
 from bosphorus.simulator.resume.sharing import LENT_STORE, Entry, Offer, SharedTraining
 from bosphorus.simulator.resume.snapshots import ENDED_EARLY, Snapshots
-from bosphorus.simulator.scenario.inputs import entries_used
 from bosphorus.simulator.scenario.tools.changes import learning_depends_on_timing
 from bosphorus.simulator.training import Experiment
-from bosphorus.simulator.training.journal.journal import Journal, checksum_of
-from bosphorus.simulator.training.run_info import nodes_with
+from bosphorus.simulator.training.basics.journal.journal import Journal, checksum_of
+from bosphorus.simulator.training.basics.run_info import nodes_with
 
 if TYPE_CHECKING:
+    from bosphorus.simulator.assembly.setup import RunSetup
     from bosphorus.simulator.scenario import RunSpec
-    from bosphorus.simulator.scenario.build.setup import RunSetup
 
 MIN_SAMPLE_SECONDS = 0.2  # of rounds, before their share of arithmetic is reported
 

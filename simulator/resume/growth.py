@@ -9,7 +9,7 @@ from contextvars import ContextVar
 from typing import NamedTuple
 
 from bosphorus.simulator.resume.limit import SizeLimit
-from bosphorus.simulator.training.journal.journal import Journal
+from bosphorus.simulator.training.basics.journal.journal import Journal
 
 MIN_STATE_ROUNDS = 8
 MIN_STATE_FRACTION = 0.1  # of the limit: a smaller state may be a window that is still filling

@@ -5,9 +5,9 @@ from __future__ import annotations
 from typing import Any, NamedTuple
 
 from bosphorus.simulator.recording.store import STORE, Store, StoreError
-from bosphorus.simulator.training.journal.journal import Bookmark
-from bosphorus.simulator.training.progress.stopping import Stop
-from bosphorus.simulator.training.usage import Findings
+from bosphorus.simulator.training.basics.journal.journal import Bookmark
+from bosphorus.simulator.training.basics.usage import Findings
+from bosphorus.simulator.training.measurement.progress.stopping import Stop
 
 _NAME = 'head'
 

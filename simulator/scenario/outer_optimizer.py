@@ -5,8 +5,8 @@ from __future__ import annotations
 from collections.abc import Mapping
 from typing import Any, TypeGuard
 
-from bosphorus.simulator.scenario.schema import Scenario
-from bosphorus.simulator.scenario.spelling import scenario_shape
+from bosphorus.simulator.keys.schema import Scenario
+from bosphorus.simulator.keys.spelling import scenario_shape
 from bosphorus.simulator.signatures import Choice
 
 _OPTION = 'server_optimizer'

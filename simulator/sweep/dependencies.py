@@ -7,8 +7,8 @@ from pathlib import Path
 
 import networkx as nx
 
+from bosphorus.simulator.assembly.inputs import files_named
 from bosphorus.simulator.scenario import RunSpec
-from bosphorus.simulator.scenario.inputs import files_named
 
 
 def in_order(loaded: Sequence[list[RunSpec]], out: Path) -> Iterator[list[list[RunSpec]]]:

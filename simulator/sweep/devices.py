@@ -115,7 +115,7 @@ def _trains_with_torch(specs: Iterable[RunSpec]) -> Iterator[bool]:
 
 
 def _builds_module(spec: RunSpec) -> bool:
-    from bosphorus.simulator.scenario.build.setup import build_setup
+    from bosphorus.simulator.assembly.setup import build_setup
 
     with suppress(BosphorusError), collect_warnings(propagate=False):  # the run reports both
         return is_torch_model(build_setup(spec.scenario).model)

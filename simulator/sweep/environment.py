@@ -6,10 +6,10 @@ from collections.abc import Mapping, Sequence
 from pathlib import Path
 from typing import NamedTuple
 
+from bosphorus.simulator.assembly.inputs import entries_used
 from bosphorus.simulator.identity.torch_state import torch_state
 from bosphorus.simulator.recording.identity import numerical_versions
 from bosphorus.simulator.scenario import RunSpec
-from bosphorus.simulator.scenario.inputs import entries_used
 from bosphorus.simulator.signatures import Plugin
 
 

@@ -11,13 +11,13 @@ from math import ceil, inf
 from pathlib import Path
 from typing import Any
 
+from bosphorus.simulator.assembly.setup import RunSetup, build_setup
 from bosphorus.simulator.host.disk import free_disk
 from bosphorus.simulator.host.memory import total_memory
+from bosphorus.simulator.keys.schema import Scenario
 from bosphorus.simulator.learning import Model
 from bosphorus.simulator.learning.data.downloads import NotDownloadedError
 from bosphorus.simulator.scenario import RunSpec
-from bosphorus.simulator.scenario.build.setup import RunSetup, build_setup
-from bosphorus.simulator.scenario.schema import Scenario
 from bosphorus.simulator.sweep.parallelism import MEMORY_FRACTION
 from bosphorus.simulator.sweep.resources import Resources, run_resources
 from bosphorus.simulator.units import format_bytes

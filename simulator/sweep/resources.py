@@ -1,6 +1,6 @@
 """Estimate the memory and disk space that a run needs on this machine, without starting it.
 
-`training/footprint/memory.py` describes the simulated devices instead. The simulator shares equal
+`footprint/memory.py` describes the simulated devices instead. The simulator shares equal
 vectors between nodes, and holds those of all nodes at once unless a server sums them in stages.
 """
 
@@ -12,27 +12,27 @@ from typing import NamedTuple
 
 import numpy as np
 
+from bosphorus.simulator.assembly.predictions import predict_metrics
+from bosphorus.simulator.assembly.setup import LearningSetup, RunSetup
 from bosphorus.simulator.host.threads import core_count
-from bosphorus.simulator.learning.pool import may_hide_state
+from bosphorus.simulator.keys.schema import Scenario
+from bosphorus.simulator.keys.sections.resume import Resume
+from bosphorus.simulator.learning.gradients.pool import may_hide_state
 from bosphorus.simulator.learning.profiles.profile import profile_of
 from bosphorus.simulator.registry import RULES
 from bosphorus.simulator.resume.limit import DEFAULT_GROWTH
 from bosphorus.simulator.resume.snapshots import KEPT_FRACTION, MIN_CPU_SECONDS
 from bosphorus.simulator.robust.aggregation.application import inputs_of, is_mean
-from bosphorus.simulator.scenario.build.predictions import predict_metrics
-from bosphorus.simulator.scenario.build.setup import LearningSetup, RunSetup
 from bosphorus.simulator.scenario.checks.errors.lower_bounds import message_memory
-from bosphorus.simulator.scenario.schema import Scenario
-from bosphorus.simulator.scenario.sections.resume import Resume
 from bosphorus.simulator.signatures import Choice
 from bosphorus.simulator.sweep.estimate import Estimate
 from bosphorus.simulator.sweep.store_size import StoreSize, predict_store
 from bosphorus.simulator.sweep.workload import Workload, workload_of
-from bosphorus.simulator.training.run_info import ELEMENT, RunInfo
+from bosphorus.simulator.training.basics.run_info import ELEMENT, RunInfo
+from bosphorus.simulator.training.lazy.stages import STAGED_FROM, workers_per_thread
 from bosphorus.simulator.training.runtime.attacks.observed import REMEMBERED_ROUNDS
 from bosphorus.simulator.training.runtime.attacks.values import watches_honest
-from bosphorus.simulator.training.runtime.lazy.offload import MEMORY_BUDGET
-from bosphorus.simulator.training.runtime.lazy.stages import STAGED_FROM, workers_per_thread
+from bosphorus.simulator.training.runtime.execution.offload import MEMORY_BUDGET
 
 LIBRARY_BYTES = 300e6
 TORCH_BYTES = 400e6

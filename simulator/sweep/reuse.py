@@ -5,12 +5,12 @@ from __future__ import annotations
 from collections.abc import Iterator, Sequence
 from pathlib import Path
 
+from bosphorus.simulator.assembly.inputs import entries_used
 from bosphorus.simulator.identity.effects import Effect
 from bosphorus.simulator.identity.hub_models import is_hub_loader
 from bosphorus.simulator.identity.reach import Reach, Untracked
 from bosphorus.simulator.results.traces import IN_MEMORY
 from bosphorus.simulator.scenario import RunSpec
-from bosphorus.simulator.scenario.inputs import entries_used
 from bosphorus.simulator.signatures import Entry, Plugin, Shape
 from bosphorus.simulator.signatures.plugins import trace_plugin
 

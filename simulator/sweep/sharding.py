@@ -15,6 +15,7 @@ from hashlib import sha256
 from pathlib import Path
 from typing import NamedTuple
 
+from bosphorus.simulator.assembly.inputs import files_named, without_folders
 from bosphorus.simulator.diagnostics.errors import BosphorusError, RunFolderError
 from bosphorus.simulator.recording import Identity
 from bosphorus.simulator.recording.files import make_folder, plain, write_json, write_spreadsheet
@@ -23,7 +24,6 @@ from bosphorus.simulator.results.shards import FOLDER, PlannedRun, ShardPlan, pl
 from bosphorus.simulator.results.spreadsheet import csv_text, unescape_cell
 from bosphorus.simulator.results.traces import read_summary
 from bosphorus.simulator.scenario import RunSpec
-from bosphorus.simulator.scenario.inputs import files_named, without_folders
 from bosphorus.simulator.signatures import Plugin
 from bosphorus.simulator.sweep.job import Job, Outcome
 from bosphorus.simulator.sweep.plan import Planner

@@ -62,8 +62,8 @@ def expected_replays(jobs: Sequence[Job]) -> set[Path]:
 
 
 def _has_stored_training(job: Job) -> bool:
+    from bosphorus.simulator.assembly.setup import build_setup
     from bosphorus.simulator.resume.borrowing import layout_of
-    from bosphorus.simulator.scenario.build.setup import build_setup
 
     if job.shared is None or not os.path.isfile(job.shared.index_file):  # noqa: PTH113 - no error
         return False
@@ -71,7 +71,7 @@ def _has_stored_training(job: Job) -> bool:
 
 
 def _shard_count(job: Job) -> int:
-    from bosphorus.simulator.scenario.build.setup import build_setup
+    from bosphorus.simulator.assembly.setup import build_setup
 
     return build_setup(job.spec.scenario).shard_count
 

@@ -5,15 +5,15 @@ from __future__ import annotations
 from math import inf
 from typing import NamedTuple
 
+from bosphorus.simulator.keys.schema import Scenario
+from bosphorus.simulator.keys.sections.resume import Resume
 from bosphorus.simulator.recording.store import LARGE_BYTES
 from bosphorus.simulator.resume.limit import DEFAULT_GROWTH
 from bosphorus.simulator.resume.snapshots import MAX_EXCESS
 from bosphorus.simulator.robust.aggregation import unwrap_rules
-from bosphorus.simulator.scenario.schema import Scenario
-from bosphorus.simulator.scenario.sections.resume import Resume
 from bosphorus.simulator.signatures import Choice
 from bosphorus.simulator.sweep.workload import Workload
-from bosphorus.simulator.training.journal.marks import Skippable
+from bosphorus.simulator.training.basics.journal.marks import Skippable
 
 # A large store receives the next snapshot before it drops the last one, so it holds one or two.
 SNAPSHOTS_PER_LARGE_STORE = 1.5

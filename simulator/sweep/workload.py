@@ -6,17 +6,17 @@ from math import ceil, inf
 from time import monotonic
 from typing import NamedTuple
 
+from bosphorus.simulator.assembly.experiment import build_learning
+from bosphorus.simulator.assembly.setup import RunSetup
 from bosphorus.simulator.diagnostics.notices import collect_warnings
 from bosphorus.simulator.host.memory import peak_memory
-from bosphorus.simulator.learning.token_counts import mean_tokens, predicts_next_token
-from bosphorus.simulator.scenario.build.experiment import build_learning
-from bosphorus.simulator.scenario.build.setup import RunSetup
+from bosphorus.simulator.keys.sections.batches import batch_sizes
+from bosphorus.simulator.learning.samples.token_counts import mean_tokens, predicts_next_token
 from bosphorus.simulator.scenario.checks.errors.lower_bounds import GRADIENT_COST
-from bosphorus.simulator.scenario.sections.batches import batch_sizes
 from bosphorus.simulator.scenario.tools.changes import learning_depends_on_timing
 from bosphorus.simulator.sweep.estimate import Estimate
 from bosphorus.simulator.sweep.single_job import one_thread
-from bosphorus.simulator.training.options import client_count
+from bosphorus.simulator.training.basics.options import client_count
 
 LONG_ROUND_FLOPS = 3e11  # about ten seconds on one core, and a trial needs two rounds
 TIMED_SECONDS = 1.5

@@ -10,7 +10,7 @@ import pytest
 from threadpoolctl import threadpool_limits
 
 from bosphorus.simulator.host import threads
-from bosphorus.simulator.learning import requests
+from bosphorus.simulator.learning.gradients import requests
 from tests.benchmarks.timing import count_calls
 
 RECORDED_CALLS = Path(__file__).with_name('calls.json')

@@ -21,7 +21,7 @@ import torch
 from torch import nn
 
 import bosphorus
-from bosphorus.simulator.training.progress.scoreboard import Scoreboard
+from bosphorus.simulator.training.measurement.progress.scoreboard import Scoreboard
 from tests import standin_device as standin
 
 NNM = {'nearest_neighbor_mixing': {'rule': 'trimmed_mean'}}

@@ -9,7 +9,7 @@ import pytest
 from threadpoolctl import threadpool_limits
 
 import bosphorus
-from bosphorus.simulator.learning import requests
+from bosphorus.simulator.learning.gradients import requests
 from bosphorus.simulator.learning.torch_backend.scoring import parallel_passes
 from tests.benchmarks.timing import print_ratio
 

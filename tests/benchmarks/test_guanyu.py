@@ -16,7 +16,7 @@ from bosphorus.simulator.recording import Recorder
 from bosphorus.simulator.registry import ATTACKS, KINDS, TOPOLOGIES
 from bosphorus.simulator.seeds import Seeds
 from bosphorus.simulator.training import Every, Experiment, Scoreboard, Stop
-from bosphorus.simulator.training.adversary import Adversary, Attackers
+from bosphorus.simulator.training.basics.adversary import Adversary, Attackers
 from tests.benchmarks.timing import print_ratio
 
 WORKERS, SERVERS, F_WORKERS, F_SERVERS, ROUNDS, RATE = 18, 6, 5, 1, 40, 0.2

@@ -18,7 +18,7 @@ from bosphorus import run
 from bosphorus.simulator.recording.store import STORE, Store
 from bosphorus.simulator.results.traces import read_manifest
 from bosphorus.simulator.resume import Resumption
-from bosphorus.simulator.training.journal.journal import Journal
+from bosphorus.simulator.training.basics.journal.journal import Journal
 
 WIDTH = 3309  # 11.2 million parameters
 KILLED_AFTER = 10

@@ -8,7 +8,7 @@ import pytest
 
 from bosphorus import run
 from bosphorus.simulator.cluster.engine.metering import Meter
-from bosphorus.simulator.training.metering.rounds import RoundLog
+from bosphorus.simulator.training.measurement.cluster.rounds import RoundLog
 from tests.benchmarks.timing import cpu_seconds, print_ratio
 
 TURNS = 50

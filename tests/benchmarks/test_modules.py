@@ -8,10 +8,11 @@ import numpy as np
 import pytest
 
 from bosphorus.simulator.host.process import reproducible_torch
-from bosphorus.simulator.learning import Task, requests
+from bosphorus.simulator.learning import Task
 from bosphorus.simulator.learning.data import Samples
+from bosphorus.simulator.learning.gradients import requests
+from bosphorus.simulator.learning.gradients.pool import GradientPool
 from bosphorus.simulator.learning.optimizers.descent import sgd
-from bosphorus.simulator.learning.pool import GradientPool
 from bosphorus.simulator.learning.torch_backend.inputs import TrainingData, training_on
 from bosphorus.simulator.learning.torch_backend.model import build_plugin_model
 from tests.benchmarks.timing import LoopTimer, RoundTimer, Runs, print_ratio, time_in_turns

@@ -16,7 +16,7 @@ from threadpoolctl import threadpool_limits
 
 from bosphorus import run
 from bosphorus.simulator.host import threads
-from bosphorus.simulator.learning import requests
+from bosphorus.simulator.learning.gradients import requests
 from bosphorus.simulator.resume.interval import DEFAULT_SECONDS
 from bosphorus.simulator.resume.snapshots import Snapshots
 from tests.benchmarks.synthetic import images

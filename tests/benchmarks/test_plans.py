@@ -11,8 +11,8 @@ from bosphorus.simulator.cluster.devices.presets import GPUS
 from bosphorus.simulator.cluster.networking.network import Network
 from bosphorus.simulator.learning.profiles.transformers import gpt3_175b
 from bosphorus.simulator.scenario.tools.planning import best_plans, load_open_scenario
-from bosphorus.simulator.training.plans.plan import ParallelPlan
-from bosphorus.simulator.training.plans.step import simulate_step
+from bosphorus.simulator.training.basics.gpus.plan import ParallelPlan
+from bosphorus.simulator.training.basics.gpus.step import simulate_step
 from bosphorus.topologies.boxes import gpu_nodes
 
 SCENARIO = Path(__file__).parents[2] / 'scenarios' / 'parallelism' / 'llama3_70b.yaml'

@@ -7,7 +7,7 @@ import pytest
 from bosphorus.simulator.diagnostics.errors import DataError
 from bosphorus.simulator.recording.store import STORE
 from bosphorus.simulator.registry import DATA
-from bosphorus.simulator.training.journal.journal import Journal
+from bosphorus.simulator.training.basics.journal.journal import Journal
 from tests.benchmarks.timing import print_ratio
 from tests.simulator.resume.conftest import assert_same_results, attempt
 

@@ -12,7 +12,7 @@ import numpy as np
 import pytest
 
 from bosphorus import run
-from bosphorus.simulator.training.progress.evaluations import Evaluations
+from bosphorus.simulator.training.measurement.progress.evaluations import Evaluations
 
 FACTORS = np.geomspace(1, 10, 9)  # each step adds a third
 HIDDEN = 400  # units, which gives 30,010 parameters

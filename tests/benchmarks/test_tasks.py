@@ -1,6 +1,6 @@
 """The cost of the table `tasks` in a run of 10,000 tasks."""
 
-from bosphorus.simulator.training.runtime.scoring.task_log import TaskLog
+from bosphorus.simulator.training.measurement.updates.task_log import TaskLog
 from tests.benchmarks.timing import RoundTimer, Runs, print_ratio, time_in_turns
 
 CLIENTS, ROUNDS = 100, 100

@@ -3,7 +3,7 @@
 import numpy as np
 import pytest
 
-from bosphorus.simulator.training.federated.secure_settings import SecureAggregation
+from bosphorus.simulator.training.algorithms.federated.secure_settings import SecureAggregation
 from tests.claims.harness import ADAM, SGD, train
 from tests.papers.harness import covers
 

@@ -7,10 +7,10 @@ import json
 
 import pytest
 
+from bosphorus.simulator.assembly.setup import build_setup
 from bosphorus.simulator.contracts.optimum.features import QUICK, set_up
 from bosphorus.simulator.contracts.optimum.setup import BATCH
 from bosphorus.simulator.scenario import load_text
-from bosphorus.simulator.scenario.build.setup import build_setup
 from tests.combinations.subjects import SUBJECTS
 
 

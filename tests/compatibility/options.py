@@ -9,9 +9,9 @@ from typing import Literal, get_args, get_origin
 from pydantic import BaseModel
 
 from bosphorus.simulator.aliases import ValueAliases
+from bosphorus.simulator.keys.schema import Scenario
+from bosphorus.simulator.keys.sections.transport import TRANSPORTS
 from bosphorus.simulator.registry import CATALOGUES
-from bosphorus.simulator.scenario.schema import Scenario
-from bosphorus.simulator.scenario.sections.transport import TRANSPORTS
 from bosphorus.simulator.signatures import Catalogue
 
 # The first category of each pair draws on the same components as the second, under the same name.

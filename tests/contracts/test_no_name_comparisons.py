@@ -20,7 +20,7 @@ EXEMPT_PACKAGES = {'signatures', 'identity', 'compatibility'}
 
 NOT_COMPONENTS = {
     ('collectives/schedule.py', "field.name == 'reduce'"),
-    ('training/options.py', 'name in NEEDS'),
+    ('training/basics/options.py', 'name in NEEDS'),
 }
 """Comparisons of other things that happen to be named like a component."""
 

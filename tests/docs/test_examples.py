@@ -12,9 +12,9 @@ from jsonschema import Draft7Validator
 
 import bosphorus
 from bosphorus.simulator.cli import main
+from bosphorus.simulator.keys.document import parse
 from bosphorus.simulator.registry.plugins import use_plugins
 from bosphorus.simulator.scenario import load_text
-from bosphorus.simulator.scenario.document import parse
 from bosphorus.simulator.scenario.reading.expand import SHAPE
 from bosphorus.simulator.scenario.tools.editors import scenario_schema
 from tests.docs.manual import ROOT, WRITTEN_PAGES, blocks, name_of, shipped_validator

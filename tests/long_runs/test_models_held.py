@@ -7,9 +7,9 @@ from weakref import WeakSet
 import pytest
 
 import bosphorus
-from bosphorus.simulator.learning import requests
-from bosphorus.simulator.training.progress.scoreboard import Scoreboard
-from bosphorus.simulator.training.runtime.lazy import stages
+from bosphorus.simulator.learning.gradients import requests
+from bosphorus.simulator.training.lazy import stages
+from bosphorus.simulator.training.measurement.progress.scoreboard import Scoreboard
 from tests.long_runs.cases import build_scenario
 
 pytestmark = [pytest.mark.slow, pytest.mark.filterwarnings('ignore')]

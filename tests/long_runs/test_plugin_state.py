@@ -10,7 +10,7 @@ from typing import ClassVar
 import pytest
 
 from bosphorus.plugin import RoundOptions, Server, algorithm, federated
-from bosphorus.simulator.training.runtime.lazy.vectors import DONE
+from bosphorus.simulator.training.lazy.vectors import DONE
 from tests.long_runs.cases import build_scenario
 from tests.long_runs.census import censuses_after
 

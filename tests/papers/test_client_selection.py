@@ -7,7 +7,7 @@ import pytest
 
 from bosphorus.simulator.learning import Samples
 from bosphorus.simulator.seeds import Seeds
-from bosphorus.simulator.training.federated.oort import OortState
+from bosphorus.simulator.training.algorithms.federated.oort import OortState
 from tests.papers.harness import FLOAT_BYTES, covers
 from tests.papers.test_federated import BATCH, LR, assert_follows
 from tests.simulator.training.conftest import table

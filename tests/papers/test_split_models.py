@@ -3,8 +3,8 @@
 import numpy as np
 import pytest
 
-from bosphorus.simulator.scenario.build.setup import build_setup
-from bosphorus.simulator.scenario.schema import Scenario
+from bosphorus.simulator.assembly.setup import build_setup
+from bosphorus.simulator.keys.schema import Scenario
 from bosphorus.simulator.seeds import Seeds
 from tests.papers.harness import FLOAT_BYTES, ROUNDS, Problem, assert_close, covers
 from tests.papers.optimizers import FULL, PLAIN

@@ -11,8 +11,8 @@ from tempfile import mkdtemp
 import pytest
 
 import bosphorus
+from bosphorus.simulator.keys.schema import Scenario
 from bosphorus.simulator.results.traces import TABLES
-from bosphorus.simulator.scenario.schema import Scenario
 from tests.physical_laws.clusters import BANDWIDTH, OPTIONS, PLANS, Draw, assign, draw
 from tests.physical_laws.laws import LAWS, a_message_does_not_wait_on_an_idle_route
 from tests.physical_laws.observed import Observed

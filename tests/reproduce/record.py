@@ -16,10 +16,10 @@ from bosphorus.analysis.metrics.curves import curve
 from bosphorus.analysis.ranking.measures import Criterion
 from bosphorus.analysis.ranking.reference import seed_values
 from bosphorus.analysis.reading.load import load as load_runs
+from bosphorus.simulator.assembly.inputs import without_folders
 from bosphorus.simulator.learning.data.downloads import without_downloads
 from bosphorus.simulator.registry.plugins import use_plugins
 from bosphorus.simulator.scenario import load
-from bosphorus.simulator.scenario.inputs import without_folders
 from bosphorus.simulator.scenario.tools.differences import drop_default_options
 from bosphorus.simulator.shipped import with_shipped_plugins
 from tests.reproduce.curve_cells import CURVE_CELLS

@@ -7,9 +7,9 @@ import pytest
 from pydantic import ValidationError
 
 from bosphorus.simulator.aliases import Alias, ValueAliases, accepts_aliases
-from bosphorus.simulator.scenario.document import parse
+from bosphorus.simulator.keys.document import parse
+from bosphorus.simulator.keys.sections.base import Section
 from bosphorus.simulator.scenario.reading.merge import merge
-from bosphorus.simulator.scenario.sections.base import Section
 from bosphorus.simulator.signatures import (
     Catalogue,
     Choice,

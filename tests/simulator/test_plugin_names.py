@@ -3,10 +3,10 @@
 import pytest
 
 import bosphorus
+from bosphorus.simulator.assembly.trained import scenario_of
+from bosphorus.simulator.keys.sections.one_or_more import NONE
 from bosphorus.simulator.registry import CATALOGUES
 from bosphorus.simulator.registry.interactive import Component
-from bosphorus.simulator.scenario.build.trained import scenario_of
-from bosphorus.simulator.scenario.sections.one_or_more import NONE
 
 pytestmark = pytest.mark.slow
 

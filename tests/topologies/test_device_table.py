@@ -5,12 +5,12 @@ from math import inf
 
 import pytest
 
+from bosphorus.simulator.assembly.setup import build_setup
 from bosphorus.simulator.cluster.failures.availability import read_trace
 from bosphorus.simulator.cluster.failures.churn import _gaps, _repeated, check_churn
 from bosphorus.simulator.cluster.networking.network import Network
 from bosphorus.simulator.diagnostics.errors import TopologyError
 from bosphorus.simulator.diagnostics.notices import collect_warnings
-from bosphorus.simulator.scenario.build.setup import build_setup
 from bosphorus.simulator.scenario.load import load_text
 from bosphorus.topologies.device_table import device_table
 from bosphorus.topologies.latencies import latency_matrix

@@ -8,7 +8,7 @@ import pytest
 
 from bosphorus.simulator.diagnostics.errors import TopologyError
 from bosphorus.simulator.registry import TOPOLOGIES
-from bosphorus.simulator.training.gossip import fixed_overlays
+from bosphorus.simulator.training.basics.overlays import fixed_overlays
 
 pytestmark = pytest.mark.filterwarnings('ignore::bosphorus.BosphorusWarning')
 

@@ -8,7 +8,7 @@ from collections import Counter
 import numpy as np
 import pytest
 
-from bosphorus.simulator.scenario.build.learning import load_and_partition
+from bosphorus.simulator.assembly.learning import load_and_partition
 from tests.claims.harness import load, run
 
 PEERS = 8

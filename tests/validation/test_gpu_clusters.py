@@ -6,13 +6,13 @@ import pandas as pd
 import pytest
 from click.testing import CliRunner
 
+from bosphorus.simulator.assembly.step_range import MAX_MEASURED_EXPOSURE
 from bosphorus.simulator.results.expected_errors import (
     ERROR_WITH_TCP,
     ERROR_WITHOUT_TCP,
     NETWORK_BOUND_ERROR,
     RANGE_COVERAGE,
 )
-from bosphorus.simulator.scenario.build.step_range import MAX_MEASURED_EXPOSURE
 from tests.validation import gpu_clusters
 from tests.validation.gpu_table import HELD_OUT
 

@@ -7,8 +7,8 @@ from pathlib import Path
 import pytest
 from click.testing import CliRunner
 
-from bosphorus.simulator.scenario.build.margins import FORMULA_ERROR
-from bosphorus.simulator.scenario.build.step_range import PRESET_STEP
+from bosphorus.simulator.assembly.margins import FORMULA_ERROR
+from bosphorus.simulator.assembly.step_range import PRESET_STEP
 from bosphorus.simulator.scenario.load import load_text
 from tests.validation import single_gpu
 

@@ -4,7 +4,7 @@ from pathlib import Path
 
 import pytest
 
-from bosphorus.simulator.training.footprint.overlap import capped_buckets
+from bosphorus.simulator.training.basics.footprint.overlap import capped_buckets
 from tests.validation import training
 from tests.validation.real_training.workloads import read_rows
 

@@ -14,7 +14,7 @@ import numpy as np
 
 from bosphorus.simulator.contracts.optimum.problem import SIZES, WORKERS
 from bosphorus.simulator.contracts.optimum.setup import Setup, Subject, effective_steps
-from bosphorus.simulator.training.federated.secure_settings import SecureCosts
+from bosphorus.simulator.training.algorithms.federated.secure_settings import SecureCosts
 
 QUICK = 24  # rounds that are enough without noise
 NOISY = 96

@@ -20,10 +20,10 @@ from bosphorus.simulator.contracts.runs import run_spec
 from bosphorus.simulator.diagnostics.errors import ScenarioError
 from bosphorus.simulator.diagnostics.messages import kind_of
 from bosphorus.simulator.diagnostics.notices import collect_warnings
+from bosphorus.simulator.keys.document import Node
 from bosphorus.simulator.recording.folder import reason
 from bosphorus.simulator.scenario import RunSpec
 from bosphorus.simulator.scenario.checks import check
-from bosphorus.simulator.scenario.document import Node
 from bosphorus.simulator.scenario.reading.expand import expand
 
 PROBE_TRAVEL = 0.1

@@ -11,7 +11,7 @@ from typing import NamedTuple
 
 from bosphorus.simulator.diagnostics.errors import PlacementError
 from bosphorus.simulator.diagnostics.notices import plural, warn
-from bosphorus.simulator.placement.chakra.paths import RANK_FILE, rank_files
+from bosphorus.simulator.files.rank_files import RANK_FILE, rank_files
 from bosphorus.simulator.placement.traces import (
     DEFAULT_STREAM,
     HOST,

@@ -6,17 +6,12 @@ from collections.abc import Iterable, Sequence
 from dataclasses import replace
 from typing import Any
 
+from bosphorus.simulator.keys.document import Node
+from bosphorus.simulator.keys.short_keys import full_path
+from bosphorus.simulator.keys.spelling import Implied, scenario_shape, shape_at, standardize_names
 from bosphorus.simulator.registry import CATALOGUES
-from bosphorus.simulator.scenario.document import Node
 from bosphorus.simulator.scenario.reading.list_items import addresses_item, items_of, positions
 from bosphorus.simulator.scenario.reading.merge import long_form, nest_node, null_keys
-from bosphorus.simulator.scenario.short_keys import full_path
-from bosphorus.simulator.scenario.spelling import (
-    Implied,
-    scenario_shape,
-    shape_at,
-    standardize_names,
-)
 from bosphorus.simulator.signatures import Choice, Shape
 from bosphorus.simulator.signatures.names import BUILTIN
 
@@ -50,7 +45,7 @@ def in_effect(path: Sequence[str], node: Node, later: Iterable[Change]) -> Node 
 
     Examples
     --------
-    >>> from bosphorus.simulator.scenario.document import parse
+    >>> from bosphorus.simulator.keys.document import parse
     >>> later = [(['cluster', 'link', 'latency'], Node('1 ms'))]
     >>> in_effect(['cluster', 'link'], parse('{latency: 5 ms, loss: 0.1}'), later).plain()
     {'loss': 0.1}

@@ -6,7 +6,7 @@ from collections.abc import Sequence
 from typing import Any
 
 from bosphorus.simulator.diagnostics.notices import plural
-from bosphorus.simulator.scenario.document import Mark, Node, node_of
+from bosphorus.simulator.keys.document import Mark, Node, node_of
 from bosphorus.simulator.signatures import Choice, Shape
 
 

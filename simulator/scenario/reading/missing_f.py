@@ -6,12 +6,12 @@ from collections.abc import Iterator, Sequence
 
 import numpy as np
 
+from bosphorus.simulator.assembly.adversary import configured_roles
 from bosphorus.simulator.diagnostics.errors import Problem, ScenarioError
+from bosphorus.simulator.keys.document import Node
 from bosphorus.simulator.registry import MIXES, RULES
 from bosphorus.simulator.robust.aggregation import Context, aggregate, inputs_of, problems
 from bosphorus.simulator.robust.aggregation.application import unwrap_rules
-from bosphorus.simulator.scenario.build.adversary import configured_roles
-from bosphorus.simulator.scenario.document import Node
 from bosphorus.simulator.scenario.spec import RunSpec
 from bosphorus.simulator.signatures import Choice
 

@@ -6,11 +6,11 @@ from collections.abc import Iterator, Mapping, Sequence
 from dataclasses import replace
 
 from bosphorus.simulator.diagnostics.messages import USER_CODE, no_effect
+from bosphorus.simulator.keys.document import Node
+from bosphorus.simulator.keys.spelling import shape_at, split_key
 from bosphorus.simulator.registry import ATTACKS, CATALOGUES, MIXES, RULES
 from bosphorus.simulator.results.traces import IN_MEMORY
-from bosphorus.simulator.scenario.document import Node
 from bosphorus.simulator.scenario.spec import RunSpec
-from bosphorus.simulator.scenario.spelling import shape_at, split_key
 from bosphorus.simulator.signatures.hooks import selected_components
 
 PLUGIN_RULE = '$plugin_rule'

@@ -6,9 +6,9 @@ import re
 from collections.abc import Iterable, Iterator
 from pathlib import Path
 
+from bosphorus.simulator.assembly.model_files import MODEL
+from bosphorus.simulator.keys.schema import Learning as Section
 from bosphorus.simulator.results.folder_names import with_variant_folder
-from bosphorus.simulator.scenario.build.model_files import MODEL
-from bosphorus.simulator.scenario.schema import Learning as Section
 from bosphorus.simulator.scenario.spec import RunSpec
 from bosphorus.simulator.shipped import locate_scenario
 

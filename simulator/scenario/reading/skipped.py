@@ -8,9 +8,9 @@ from dataclasses import replace
 
 from pydantic import ValidationError
 
-from bosphorus.simulator.scenario.schema import Scenario
+from bosphorus.simulator.keys.schema import Scenario
+from bosphorus.simulator.keys.spelling import split_key
 from bosphorus.simulator.scenario.spec import RunSpec
-from bosphorus.simulator.scenario.spelling import split_key
 from bosphorus.simulator.signatures import Violation
 
 

@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Iterator, Mapping, Sequence
 from typing import Any
 
-from bosphorus.simulator.scenario.schema import ScenarioFile
+from bosphorus.simulator.keys.schema import ScenarioFile
 from bosphorus.simulator.signatures import Shape, format_path
 
 Place = tuple[str | int, ...]

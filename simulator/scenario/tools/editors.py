@@ -6,10 +6,10 @@ import json
 import re
 from typing import Any
 
+from bosphorus.simulator.keys.schema import Scenario, ScenarioFile
 from bosphorus.simulator.registry.learning import MODULE_OPTIMIZER, OPTIMIZERS
 from bosphorus.simulator.scenario.reading.expand import RUN_KEYS
 from bosphorus.simulator.scenario.reading.plugin_rules import PLUGIN_RULE
-from bosphorus.simulator.scenario.schema import Scenario, ScenarioFile
 from bosphorus.simulator.signatures.schema import json_schema, partial, with_nulls
 
 

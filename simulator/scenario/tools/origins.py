@@ -4,9 +4,9 @@ from __future__ import annotations
 
 from collections.abc import Iterator
 
-from bosphorus.simulator.scenario.document import Mark, Node
+from bosphorus.simulator.keys.document import Mark, Node
+from bosphorus.simulator.keys.spelling import scenario_shape, standardize_names
 from bosphorus.simulator.scenario.spec import RunSpec
-from bosphorus.simulator.scenario.spelling import scenario_shape, standardize_names
 
 Key = tuple[str, ...]
 

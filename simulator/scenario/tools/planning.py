@@ -8,12 +8,12 @@ from math import prod
 from pathlib import Path
 from typing import Any
 
+from bosphorus.simulator.assembly.cluster import build_cluster_setup
+from bosphorus.simulator.assembly.deployment import deployment_of, site_size
 from bosphorus.simulator.diagnostics.errors import BosphorusError, Problem, ScenarioError
-from bosphorus.simulator.scenario.build.cluster import build_cluster_setup
-from bosphorus.simulator.scenario.build.deployment import deployment_of, site_size
+from bosphorus.simulator.keys.schema import Scenario
 from bosphorus.simulator.scenario.checks.errors.parallelism import check_requirements
 from bosphorus.simulator.scenario.load import load
-from bosphorus.simulator.scenario.schema import Scenario
 from bosphorus.simulator.signatures import Violation
 from bosphorus.simulator.signatures.problems import missing_key
 from bosphorus.simulator.training.plans.search import SearchResult, search

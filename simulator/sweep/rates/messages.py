@@ -7,10 +7,10 @@ from io import StringIO
 from typing import Any
 
 from bosphorus.simulator.diagnostics.messages import Diagnostic
+from bosphorus.simulator.keys.spelling import scenario_shape, standardize_names
 from bosphorus.simulator.results.measures import measure_of
 from bosphorus.simulator.scenario import RunSpec
 from bosphorus.simulator.scenario.reading.vary import BASE, VARIANT
-from bosphorus.simulator.scenario.spelling import scenario_shape, standardize_names
 from bosphorus.simulator.sweep.rates.walk import MAX_FACTOR, RateSearch
 
 

@@ -12,11 +12,11 @@ from typing import TYPE_CHECKING, Any, Final
 
 from pydantic import ValidationError
 
+from bosphorus.simulator.keys.sections.search import Search
+from bosphorus.simulator.keys.spelling import split_key
 from bosphorus.simulator.results.learning_rates import WalkOutcome
 from bosphorus.simulator.results.measures import measure_of
 from bosphorus.simulator.scenario import RunSpec
-from bosphorus.simulator.scenario.sections.search import Search
-from bosphorus.simulator.scenario.spelling import split_key
 from bosphorus.simulator.sweep.rates.runoff import select_finalists, select_tied
 
 if TYPE_CHECKING:

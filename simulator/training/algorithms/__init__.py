@@ -1,1 +1,1 @@
-"""Built-in distributed training algorithms."""
+"""The built-in training algorithms. A family with several files has a folder."""

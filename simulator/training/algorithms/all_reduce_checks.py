@@ -10,11 +10,11 @@ from bosphorus.simulator.collectives.auto import AutoSchedule
 from bosphorus.simulator.collectives.declared import rank_count_problem
 from bosphorus.simulator.collectives.pipelined import count_flows
 from bosphorus.simulator.signatures import Choice
-from bosphorus.simulator.training.declaration.checks import uses_low_rank
-from bosphorus.simulator.training.exchange_rules import fits_exchange, gathering
-from bosphorus.simulator.training.prediction.buckets import sums_tensors, timed_buckets
-from bosphorus.simulator.training.prediction.collective_plan import Collective, total_bytes
-from bosphorus.simulator.training.run_info import ELEMENT, RunInfo
+from bosphorus.simulator.training.basics.exchange_rules import fits_exchange, gathering
+from bosphorus.simulator.training.basics.option_checks import uses_low_rank
+from bosphorus.simulator.training.basics.prediction.buckets import sums_tensors, timed_buckets
+from bosphorus.simulator.training.basics.prediction.collective_plan import Collective, total_bytes
+from bosphorus.simulator.training.basics.run_info import ELEMENT, RunInfo
 
 
 def validate_options(

@@ -13,10 +13,10 @@ from bosphorus.simulator.diagnostics.notices import warn
 from bosphorus.simulator.learning.arrays import Floats
 from bosphorus.simulator.registry.message_load import MessageLoad
 from bosphorus.simulator.robust.aggregation import clean_vectors
+from bosphorus.simulator.training.basics.prediction.exchange_load import scatter_traffic
+from bosphorus.simulator.training.basics.prediction.tcp_time import Traffic
+from bosphorus.simulator.training.basics.run_info import ELEMENT, RunInfo
 from bosphorus.simulator.training.declaration.algorithm import algorithm
-from bosphorus.simulator.training.prediction.exchange_load import scatter_traffic
-from bosphorus.simulator.training.prediction.tcp_time import Traffic
-from bosphorus.simulator.training.run_info import ELEMENT, RunInfo
 from bosphorus.simulator.training.runtime import Message, Node, Steps, Vector, joined
 
 HASH_BYTES = 32  # SHA-256

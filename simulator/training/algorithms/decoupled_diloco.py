@@ -14,9 +14,9 @@ from bosphorus.simulator.registry import OPTIMIZERS
 from bosphorus.simulator.training.algorithms.all_reduce import Count, InnerSteps
 from bosphorus.simulator.training.algorithms.all_reduce_checks import check_worker_counts
 from bosphorus.simulator.training.algorithms.diloco import FAMILY, validate_fragments
+from bosphorus.simulator.training.basics.prediction.sizes import Sizes, declares_sizes
+from bosphorus.simulator.training.basics.run_info import RunInfo
 from bosphorus.simulator.training.declaration.algorithm import algorithm
-from bosphorus.simulator.training.prediction.sizes import Sizes, declares_sizes
-from bosphorus.simulator.training.run_info import RunInfo
 from bosphorus.simulator.training.runtime import Message, Node, Steps, Vector
 
 MAX_DROPPED_WEIGHT = 0.1  # total variation distance from equal weights

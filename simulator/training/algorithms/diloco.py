@@ -17,13 +17,13 @@ from bosphorus.simulator.training.algorithms.all_reduce_checks import (
     check_worker_counts,
     predict_traffic,
 )
+from bosphorus.simulator.training.basics.exchange_rules import fits_exchange
+from bosphorus.simulator.training.basics.footprint.memory import algorithm_state
+from bosphorus.simulator.training.basics.option_checks import uses_low_rank
+from bosphorus.simulator.training.basics.prediction.exchange_load import all_reduce_load
+from bosphorus.simulator.training.basics.prediction.sizes import Sizes, declares_sizes
 from bosphorus.simulator.training.declaration.algorithm import algorithm
-from bosphorus.simulator.training.declaration.checks import uses_low_rank
 from bosphorus.simulator.training.declaration.withholding import WAITS_UNTIL_TIMEOUT
-from bosphorus.simulator.training.exchange_rules import fits_exchange
-from bosphorus.simulator.training.footprint.memory import algorithm_state
-from bosphorus.simulator.training.prediction.exchange_load import all_reduce_load
-from bosphorus.simulator.training.prediction.sizes import Sizes, declares_sizes
 from bosphorus.simulator.training.runtime import Node, Steps
 
 Count = Annotated[int, Ge(1)]

@@ -16,9 +16,9 @@ from bosphorus.simulator.signatures import Choice
 from bosphorus.simulator.training.algorithms.all_reduce import InnerSteps
 from bosphorus.simulator.training.algorithms.diloco import SPARSE
 from bosphorus.simulator.training.algorithms.gauntlet_relay import Relay
+from bosphorus.simulator.training.basics.run_info import RunInfo
 from bosphorus.simulator.training.declaration.algorithm import algorithm
 from bosphorus.simulator.training.declaration.withholding import WAITS_UNTIL_TIMEOUT
-from bosphorus.simulator.training.run_info import RunInfo
 from bosphorus.simulator.training.runtime import Message, Node, Steps, Vector
 from bosphorus.simulator.units import Seconds
 

@@ -12,8 +12,8 @@ from bosphorus.simulator.registry.formula import Formula
 from bosphorus.simulator.robust.aggregation import problems, tolerance
 from bosphorus.simulator.signatures import Choice
 from bosphorus.simulator.signatures.options import Options
+from bosphorus.simulator.training.basics.run_info import ELEMENT, RunInfo
 from bosphorus.simulator.training.declaration.algorithm import algorithm
-from bosphorus.simulator.training.run_info import ELEMENT, RunInfo
 from bosphorus.simulator.training.runtime import Node, Steps
 
 MEDIAN = RULES.choice('median')

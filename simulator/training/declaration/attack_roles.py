@@ -9,8 +9,8 @@ from bosphorus.simulator.diagnostics.messages import Diagnostic, no_effect
 from bosphorus.simulator.registry import TrainingProperties
 from bosphorus.simulator.robust.aggregation.application import is_mean
 from bosphorus.simulator.signatures import Choice
-from bosphorus.simulator.training.adversary import Adversary, Role
-from bosphorus.simulator.training.usage import COLLECTIVES
+from bosphorus.simulator.training.basics.adversary import Adversary, Role
+from bosphorus.simulator.training.basics.usage import COLLECTIVES
 
 
 def attack_roles(

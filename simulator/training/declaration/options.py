@@ -8,8 +8,8 @@ from typing import Any
 
 from bosphorus.simulator.aliases import Spellings
 from bosphorus.simulator.registry import TrainingProperties
-from bosphorus.simulator.training.options import common_options, rule_of
-from bosphorus.simulator.training.usage import Calls
+from bosphorus.simulator.training.basics.options import common_options, rule_of
+from bosphorus.simulator.training.basics.usage import Calls
 
 
 class AlgorithmOptions:

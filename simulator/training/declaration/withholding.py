@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from typing import Any
 
-from bosphorus.simulator.training.run_info import RunInfo
+from bosphorus.simulator.training.basics.run_info import RunInfo
 
 
 def _tolerates_withheld(_: RunInfo, *, timeout: float | None = None, **__: Any) -> int | None:

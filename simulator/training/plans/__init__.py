@@ -1,7 +1,4 @@
-"""Tensor, pipeline and data parallelism for large transformers on GPU clusters.
+"""Run workers that consist of several GPUs, and check, search and summarize their parallel plans.
 
-A plan makes a group of GPUs one worker. `ParallelPlan` holds the degrees and the rank layout, and
-`costs.py` and `gpu_memory.py` give durations and sizes. `graph.py` turns them into one step of
-computations and flows, which runs on a separate fabric. The run charges that time to the group's
-first GPU (`group.py`), which is all that a training algorithm sees of the group.
+`basics.gpus` gives the time and the memory of a step.
 """

@@ -4,11 +4,11 @@ from __future__ import annotations
 
 from collections.abc import Iterable, Iterator
 
-from bosphorus.simulator.training.footprint.memory import Holding, of_part
-from bosphorus.simulator.training.plans.deployment import Deployment
-from bosphorus.simulator.training.plans.gpu_memory import avoidable_bytes, stage_memory
+from bosphorus.simulator.training.basics.footprint.memory import Holding, of_part
+from bosphorus.simulator.training.basics.gpus.deployment import Deployment
+from bosphorus.simulator.training.basics.gpus.gpu_memory import avoidable_bytes, stage_memory
+from bosphorus.simulator.training.basics.run_info import RunInfo
 from bosphorus.simulator.training.plans.validity import memory_remedy
-from bosphorus.simulator.training.run_info import RunInfo
 
 
 def gpu_holdings(

@@ -11,12 +11,16 @@ from bosphorus.simulator.cluster.devices.presets import GPUS, preset_name, stack
 from bosphorus.simulator.cluster.devices.profile import DeviceProfile
 from bosphorus.simulator.learning.profiles.architecture import Architecture
 from bosphorus.simulator.results.measures import PLAN_ERROR
-from bosphorus.simulator.training.footprint.memory import LOW_PRECISION_SAVINGS
-from bosphorus.simulator.training.plans.gpu_memory import avoidable_bytes, peak_memory, stage_memory
-from bosphorus.simulator.training.plans.plan import ParallelPlan
+from bosphorus.simulator.training.basics.footprint.memory import LOW_PRECISION_SAVINGS
+from bosphorus.simulator.training.basics.gpus.gpu_memory import (
+    avoidable_bytes,
+    peak_memory,
+    stage_memory,
+)
+from bosphorus.simulator.training.basics.gpus.plan import ParallelPlan
 
 if TYPE_CHECKING:
-    from bosphorus.simulator.training.plans.deployment import Deployment
+    from bosphorus.simulator.training.basics.gpus.deployment import Deployment
 
 MemoryVerdict = Literal['fits', 'marginal', 'does not fit']
 

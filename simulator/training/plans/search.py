@@ -16,28 +16,28 @@ from math import gcd, inf
 from typing import Any, NamedTuple, get_args
 
 from bosphorus.simulator.learning.profiles.architecture import Architecture
-from bosphorus.simulator.training.plans.chunks import model_chunks
-from bosphorus.simulator.training.plans.costs import Call, PassCost, update_cost
-from bosphorus.simulator.training.plans.data_overlap import (
+from bosphorus.simulator.training.basics.gpus.chunks import model_chunks
+from bosphorus.simulator.training.basics.gpus.costs import Call, PassCost, update_cost
+from bosphorus.simulator.training.basics.gpus.data_overlap import (
     busy_seconds,
     gradient_exposed,
     sharded_exposed,
 )
-from bosphorus.simulator.training.plans.deployment import Deployment
-from bosphorus.simulator.training.plans.gpu_memory import peak_memory
-from bosphorus.simulator.training.plans.graph import stage_costs
-from bosphorus.simulator.training.plans.kernels import Kernels
-from bosphorus.simulator.training.plans.layout import Layout
+from bosphorus.simulator.training.basics.gpus.deployment import Deployment
+from bosphorus.simulator.training.basics.gpus.gpu_memory import peak_memory
+from bosphorus.simulator.training.basics.gpus.graph import stage_costs
+from bosphorus.simulator.training.basics.gpus.kernels import Kernels
+from bosphorus.simulator.training.basics.gpus.layout import Layout
+from bosphorus.simulator.training.basics.gpus.passes import schedule_of
+from bosphorus.simulator.training.basics.gpus.patterns import GpuNetwork
+from bosphorus.simulator.training.basics.gpus.plan import ParallelPlan, RankOrder, Recompute
+from bosphorus.simulator.training.basics.gpus.step import StepResult, simulate_layout
 from bosphorus.simulator.training.plans.margins import (
     MemoryVerdict,
     margin_notes,
     outside_fit,
     plan_verdict,
 )
-from bosphorus.simulator.training.plans.passes import schedule_of
-from bosphorus.simulator.training.plans.patterns import GpuNetwork
-from bosphorus.simulator.training.plans.plan import ParallelPlan, RankOrder, Recompute
-from bosphorus.simulator.training.plans.step import StepResult, simulate_layout
 from bosphorus.simulator.training.plans.validity import divisors, plan_errors, precision_errors
 
 MAX_VIRTUAL_STAGES = 8

@@ -8,14 +8,18 @@ from typing import Any
 import numpy as np
 
 from bosphorus.simulator.learning.arrays import Integers
-from bosphorus.simulator.training.clock_rule import ClockRule
+from bosphorus.simulator.training.basics.clock_rule import ClockRule
+from bosphorus.simulator.training.basics.footprint.memory import Holding
+from bosphorus.simulator.training.basics.gpus.deployment import Floats
+from bosphorus.simulator.training.basics.gpus.passes import bubble_share
+from bosphorus.simulator.training.basics.gpus.step import Breakdown
+from bosphorus.simulator.training.basics.gpus.step_causes import (
+    Awaited,
+    limit_bubble,
+    summarize_causes,
+)
 from bosphorus.simulator.training.experiment import Experiment
-from bosphorus.simulator.training.footprint.memory import Holding
-from bosphorus.simulator.training.plans.deployment import Floats
 from bosphorus.simulator.training.plans.margins import margin_notes, outside_fit, plan_verdict
-from bosphorus.simulator.training.plans.passes import bubble_share
-from bosphorus.simulator.training.plans.step import Breakdown
-from bosphorus.simulator.training.plans.step_causes import Awaited, limit_bubble, summarize_causes
 
 LEFT_BEHIND = 0.5  # of the median worker's steps, below which the others did not wait for a worker
 

@@ -9,13 +9,13 @@ from typing import Any
 from bosphorus.simulator.cluster.devices.profile import DeviceProfile
 from bosphorus.simulator.diagnostics.errors import PlacementError
 from bosphorus.simulator.learning.profiles.architecture import Architecture
-from bosphorus.simulator.training.plans.gpu_memory import peak_memory
-from bosphorus.simulator.training.plans.passes import (
+from bosphorus.simulator.training.basics.gpus.gpu_memory import peak_memory
+from bosphorus.simulator.training.basics.gpus.passes import (
     interleaving_error,
     pipeline_passes,
     schedule_of,
 )
-from bosphorus.simulator.training.plans.plan import ParallelPlan
+from bosphorus.simulator.training.basics.gpus.plan import ParallelPlan
 from bosphorus.simulator.units import format_bytes
 
 MAX_PASSES = 2_000_000  # per pipeline and step

@@ -10,10 +10,10 @@ from sklearn.metrics import f1_score, precision_recall_fscore_support
 
 import bosphorus
 from bosphorus.analysis.values.run_values import value_of
+from bosphorus.simulator.assembly.experiment import build_learning
+from bosphorus.simulator.assembly.setup import build_setup
 from bosphorus.simulator.registry.plugins import use_plugins
 from bosphorus.simulator.scenario import load
-from bosphorus.simulator.scenario.build.experiment import build_learning
-from bosphorus.simulator.scenario.build.setup import build_setup
 from tests.declared_keys import undeclared_keys
 
 WORKERS, CLASSES, PARAMETERS, LR = 6, 10, 650, 0.5

@@ -9,7 +9,7 @@ import bosphorus
 from bosphorus.analysis.export.tables import write_tables
 from bosphorus.plugin import Outcome, algorithm
 from bosphorus.simulator.registry import PROTOCOLS
-from bosphorus.simulator.training.metering.update_bins import UpdateBins
+from bosphorus.simulator.training.measurement.updates.update_bins import UpdateBins
 from tests.algorithms import DATA_PARALLEL, limit_inner_steps, read_properties
 from tests.analysis.recomputed.stored import BASE, LR, PARAMETERS, WORKERS, Stored, angle, gradient
 

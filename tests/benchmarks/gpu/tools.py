@@ -18,7 +18,7 @@ from torch.nn.utils import parameters_to_vector, vector_to_parameters
 from torch.utils import data as loading
 
 import bosphorus
-from bosphorus.simulator.training.progress.scoreboard import Scoreboard
+from bosphorus.simulator.training.measurement.progress.scoreboard import Scoreboard
 from tests.benchmarks.gpu.works import LR, MOMENTUM
 
 

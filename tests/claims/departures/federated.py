@@ -11,8 +11,8 @@ import numpy as np
 from bosphorus.plugin import Optimizer
 from bosphorus.simulator.registry import CATALOGUES, OPTIMIZERS
 from bosphorus.simulator.signatures import Plugin, install_plugins
-from bosphorus.simulator.training.federated.fedavg_options import FedAvgOptions
-from bosphorus.simulator.training.federated.layers import SharedLayers
+from bosphorus.simulator.training.algorithms.federated.fedavg_options import FedAvgOptions
+from bosphorus.simulator.training.algorithms.federated.layers import SharedLayers
 from tests.claims.departures.servers import MLP_ARRAYS, compare, measure
 
 NON_IID = {'partition': {'dirichlet': {'alpha': 0.5}}}

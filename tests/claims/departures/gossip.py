@@ -9,7 +9,7 @@ import numpy as np
 
 from bosphorus.simulator.registry import CATALOGUES
 from bosphorus.simulator.signatures import Plugin, install_plugins
-from bosphorus.simulator.training.gossip.pairwise import Backlog, make_offers, passive
+from bosphorus.simulator.training.algorithms.gossip.pairwise import Backlog, make_offers, passive
 from bosphorus.simulator.training.runtime import Programs
 from tests.claims.harness import train
 from tests.papers.harness import top_k

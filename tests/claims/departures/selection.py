@@ -5,7 +5,7 @@ from unittest import mock
 import numpy as np
 
 from bosphorus.simulator.learning import Samples
-from bosphorus.simulator.training.federated.history import ClientHistory
+from bosphorus.simulator.training.algorithms.federated.history import ClientHistory
 from bosphorus.simulator.training.runtime.node import experiment_of
 from tests.claims.harness import train
 from tests.claims.test_federated_cohorts import PHONES

@@ -10,7 +10,7 @@ from unittest.mock import patch
 import numpy as np
 
 from bosphorus.simulator.compression.largest import largest
-from bosphorus.simulator.training.clock_rule import ClockRule
+from bosphorus.simulator.training.basics.clock_rule import ClockRule
 from bosphorus.simulator.training.runtime.messaging.channel import Channel
 from tests.claims.harness import train
 

@@ -18,9 +18,9 @@ from bosphorus.simulator.calibration.tables import Overrides
 from bosphorus.simulator.cli import main
 from bosphorus.simulator.cluster.devices.presets import GPUS
 from bosphorus.simulator.diagnostics.errors import DataError
+from bosphorus.simulator.keys.sections.profile_file import read_profile
 from bosphorus.simulator.learning.profiles.architecture import Architecture
-from bosphorus.simulator.scenario.sections.profile_file import read_profile
-from bosphorus.simulator.training.plans.plan import ParallelPlan
+from bosphorus.simulator.training.basics.gpus.plan import ParallelPlan
 
 MEGATRON = Path(__file__).with_name('megatron_a100.csv')
 RECIPES = Path(__file__).with_name('megatron_recipes.csv')

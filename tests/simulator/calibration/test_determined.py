@@ -12,10 +12,10 @@ from bosphorus.simulator.calibration.measurements import TrainingRow
 from bosphorus.simulator.calibration.predict import predict_training
 from bosphorus.simulator.calibration.tables import Overrides
 from bosphorus.simulator.cluster.devices.presets import GPUS
+from bosphorus.simulator.keys.sections.devices import Device
+from bosphorus.simulator.keys.sections.profile_file import format_profile, read_profile
 from bosphorus.simulator.learning.profiles.architecture import Architecture
-from bosphorus.simulator.scenario.sections.devices import Device
-from bosphorus.simulator.scenario.sections.profile_file import format_profile, read_profile
-from bosphorus.simulator.training.plans.plan import ParallelPlan
+from bosphorus.simulator.training.basics.gpus.plan import ParallelPlan
 
 H100 = Overrides(device='h100_80gb', network_bandwidth=50e9)
 

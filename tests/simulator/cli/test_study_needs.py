@@ -16,7 +16,7 @@ from click.testing import CliRunner
 import bosphorus
 from bosphorus.simulator.cli import main
 from bosphorus.simulator.training import Scoreboard
-from bosphorus.simulator.training.runtime.lazy import stages
+from bosphorus.simulator.training.lazy import stages
 
 pytestmark = [pytest.mark.slow, pytest.mark.usefixtures('no_figures')]
 
@@ -152,7 +152,7 @@ def test_a_run_warns_like_check_before_it_trains(monkeypatch):
 @pytest.mark.parametrize(('jobs', 'warns'), [('3', True), ('2', False), ('auto', False)])
 def test_a_run_counts_the_jobs_that_it_was_given(monkeypatch, jobs, warns):
     limit_memory(monkeypatch, 2.9 * needs()['memory'])
-    monkeypatch.setattr('bosphorus.simulator.sweep.launch.sweep', lambda *_, **__: [])
+    monkeypatch.setattr('bosphorus.simulator.launch.sweep', lambda *_, **__: [])
     result = command('run', '--shard', '1/1', '--jobs', jobs, sets=['vary.seed=[1,2,3]'])
     assert ('Use `--jobs 2`' in result.stderr) == warns
 

@@ -18,7 +18,7 @@ import bosphorus
 from bosphorus.simulator.cli import COMMANDS, main
 from bosphorus.simulator.host import portability
 from bosphorus.simulator.recording.store import _sqlite_uri
-from bosphorus.simulator.sweep.remote import remote_task
+from bosphorus.simulator.remote import remote_task
 
 ALPHA = '\N{GREEK SMALL LETTER ALPHA}'
 STUDY = f"""\

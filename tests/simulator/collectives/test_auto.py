@@ -6,7 +6,7 @@ import pytest
 
 import bosphorus
 from bosphorus.simulator.cluster.devices.presets import GPUS
-from bosphorus.simulator.scenario.sections.profile_file import format_profile
+from bosphorus.simulator.keys.sections.profile_file import format_profile
 
 GIB = 2**30
 

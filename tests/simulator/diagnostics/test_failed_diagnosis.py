@@ -14,8 +14,8 @@ import bosphorus
 from bosphorus.plugin import RoundOptions, Server, algorithm, federated
 from bosphorus.simulator.registry import KINDS
 from bosphorus.simulator.signatures.guard import STRICT_VARIABLE, warn_on_failure
-from bosphorus.simulator.training.journal.journal import CannotResumeError
-from bosphorus.simulator.training.usage import ReplayNeededError
+from bosphorus.simulator.training.basics.journal.journal import CannotResumeError
+from bosphorus.simulator.training.basics.usage import ReplayNeededError
 
 pytestmark = pytest.mark.slow
 
@@ -115,7 +115,7 @@ def test_a_built_in_hook_only_warns(is_inherited, tmp_path):
     mine.__name__ = 'mine'
     training = {mine if is_inherited else 'gossip': {}}
     with mock.patch(
-        'bosphorus.simulator.training.diagnosis.finished_run.FinishedRun.tallies', property(fail)
+        'bosphorus.simulator.training.diagnoses.finished_run.FinishedRun.tallies', property(fail)
     ):
         stored = run(tmp_path, training=training)
     assert f'The diagnosis of {"mine" if is_inherited else "gossip"} (' in ' '.join(

@@ -7,11 +7,11 @@ from pydantic import ValidationError
 
 from bosphorus.simulator.diagnostics.errors import Problem, ScenarioError
 from bosphorus.simulator.diagnostics.messages import mismatch
+from bosphorus.simulator.keys.schema import Scenario
+from bosphorus.simulator.keys.spelling import scenario_shape
 from bosphorus.simulator.registry import RULES
-from bosphorus.simulator.scenario.schema import Scenario
-from bosphorus.simulator.scenario.spelling import scenario_shape
 from bosphorus.simulator.signatures.problems import violations
-from bosphorus.simulator.training.declaration.checks import rule_errors
+from bosphorus.simulator.training.basics.option_checks import rule_errors
 
 
 @pytest.mark.parametrize(

@@ -97,7 +97,7 @@ NOT_WARNINGS = (
     'simulator/results/',
     'simulator/resume/',
     'simulator/signatures/problems.py',
-    'simulator/training/diagnosis/stalls.py',
+    'simulator/training/diagnoses/stalls.py',
 )
 
 

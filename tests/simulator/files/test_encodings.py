@@ -12,7 +12,7 @@ from bosphorus.plugin import builtin
 from bosphorus.simulator.diagnostics.errors import DataError, TopologyError
 from bosphorus.simulator.files import read_table, read_text
 from bosphorus.simulator.files.text_table import read_text_table
-from bosphorus.simulator.scenario import document
+from bosphorus.simulator.keys import document
 from bosphorus.topologies.files import file as topology_file
 
 UNICODE = [

@@ -6,12 +6,12 @@ import math
 import numpy as np
 import pytest
 
+from bosphorus.simulator.assembly.datasets import dataset_of
 from bosphorus.simulator.cluster.failures.availability import read_trace
 from bosphorus.simulator.diagnostics.errors import DataError, PlacementError, TopologyError
 from bosphorus.simulator.diagnostics.notices import collect_warnings
 from bosphorus.simulator.learning import Task
 from bosphorus.simulator.registry import DATA, MODELS, OPERATION_GRAPHS, TOPOLOGIES
-from bosphorus.simulator.scenario.build.datasets import dataset_of
 from bosphorus.simulator.scenario.load import load_text
 
 

@@ -5,11 +5,15 @@ from hypothesis import strategies as st
 
 from bosphorus.simulator.diagnostics.errors import DataError
 from bosphorus.simulator.learning import Learning
-from bosphorus.simulator.learning.augmentation import Augmentation, augment_shards, warp_images
 from bosphorus.simulator.learning.data.shipped import digits
 from bosphorus.simulator.learning.data.synthetic import blobs
 from bosphorus.simulator.learning.models.linear import linear
 from bosphorus.simulator.learning.partitions import iid
+from bosphorus.simulator.learning.samples.augmentation import (
+    Augmentation,
+    augment_shards,
+    warp_images,
+)
 from bosphorus.simulator.seeds import Seeds
 
 ONE = np.ones(1)

@@ -3,7 +3,7 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from bosphorus.simulator.learning.batches import Batches
+from bosphorus.simulator.learning.samples.batches import Batches
 
 
 def stream(shard, size, seed=0):

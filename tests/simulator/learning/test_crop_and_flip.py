@@ -8,7 +8,7 @@ import pytest
 import bosphorus
 from bosphorus.simulator.diagnostics.errors import ScenarioError
 from bosphorus.simulator.learning.data.dataset import dataset
-from bosphorus.simulator.learning.fresh_batches import CropAndFlip, channel_axis
+from bosphorus.simulator.learning.gradients.fresh_batches import CropAndFlip, channel_axis
 from bosphorus.simulator.robust.attacks.trigger import trigger_positions
 
 IMAGE = np.arange(1.0, 1 + 8 * 9 * 3).reshape(8, 9, 3)

@@ -6,14 +6,17 @@ import pytest
 from bosphorus.simulator.diagnostics.errors import DataError
 from bosphorus.simulator.learning import Learning, Task
 from bosphorus.simulator.learning.data.shipped import digits
-from bosphorus.simulator.learning.distillation import distillation_loss, prepare_distillation
-from bosphorus.simulator.learning.layout import check_vocabulary, layout
+from bosphorus.simulator.learning.models.layout import check_vocabulary, layout
 from bosphorus.simulator.learning.models.linear import linear
 from bosphorus.simulator.learning.models.losses import CROSS_ENTROPY
 from bosphorus.simulator.learning.models.mlp import mlp
 from bosphorus.simulator.learning.models.ngram import ngram
 from bosphorus.simulator.learning.models.transformer import transformer
 from bosphorus.simulator.learning.partitions import iid
+from bosphorus.simulator.learning.samples.distillation import (
+    distillation_loss,
+    prepare_distillation,
+)
 from bosphorus.simulator.registry import DATA
 from bosphorus.simulator.seeds import Seeds
 

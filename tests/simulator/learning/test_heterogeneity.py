@@ -6,11 +6,11 @@ import numpy as np
 import pytest
 from scipy.special import chdtri
 
-from bosphorus.simulator.learning.augmentation import Augmentation
 from bosphorus.simulator.learning.data.dataset import dataset
 from bosphorus.simulator.learning.data.shipped import digits
-from bosphorus.simulator.learning.heterogeneity import _chi_squared_tail, is_heterogeneous
 from bosphorus.simulator.learning.learning import deal
+from bosphorus.simulator.learning.samples.augmentation import Augmentation
+from bosphorus.simulator.learning.samples.heterogeneity import _chi_squared_tail, is_heterogeneous
 from bosphorus.simulator.registry import PARTITIONS
 from bosphorus.simulator.seeds import Seeds
 

@@ -48,8 +48,8 @@ def test_a_round_is_a_step_of_a_plain_loop(folders, tmp_path, lora):
     import transformers
     from safetensors.torch import load_file
 
-    from bosphorus.simulator.scenario.build.model_files import read_model
-    from bosphorus.simulator.scenario.build.weights import write_weights
+    from bosphorus.simulator.assembly.model_files import read_model
+    from bosphorus.simulator.assembly.weights import write_weights
 
     data = {'text': {'path': folders / 'text.txt', 'length': 8}}
     states = []

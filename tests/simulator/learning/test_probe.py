@@ -11,7 +11,7 @@ from bosphorus.simulator.learning.models.linear import linear
 from bosphorus.simulator.learning.models.mlp import mlp
 from bosphorus.simulator.learning.models.ngram import ngram
 from bosphorus.simulator.learning.partitions import iid
-from bosphorus.simulator.learning.probe import Probe
+from bosphorus.simulator.learning.scores.probe import Probe
 from bosphorus.simulator.registry import DATA
 from bosphorus.simulator.seeds import Seeds
 

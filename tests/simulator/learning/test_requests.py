@@ -7,10 +7,15 @@ import pytest
 
 from bosphorus.simulator.learning import Task
 from bosphorus.simulator.learning.data import Samples
+from bosphorus.simulator.learning.gradients.requests import (
+    GRADIENT,
+    MEMORY,
+    GradientRequest,
+    compute_batch,
+)
 from bosphorus.simulator.learning.models.mlp import mlp
 from bosphorus.simulator.learning.models.network import Network, compiled_mlp
 from bosphorus.simulator.learning.optimizers.descent import sgd
-from bosphorus.simulator.learning.requests import GRADIENT, MEMORY, GradientRequest, compute_batch
 
 STEPS = 9
 FEATURES = {'layers': 13, 'kernel': 100}

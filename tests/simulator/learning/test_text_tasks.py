@@ -8,10 +8,10 @@ from click.testing import CliRunner
 
 import bosphorus
 from bosphorus.plugin import Shard
+from bosphorus.simulator.assembly.setup import build_setup
 from bosphorus.simulator.cli.check import check
+from bosphorus.simulator.keys.schema import Scenario
 from bosphorus.simulator.registry import ATTACKS
-from bosphorus.simulator.scenario.build.setup import build_setup
-from bosphorus.simulator.scenario.schema import Scenario
 from tests.simulator.learning.tiny_text_models import (
     FAMILIES,
     logits_one_by_one,

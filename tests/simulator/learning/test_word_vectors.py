@@ -5,12 +5,12 @@ import pytest
 
 from bosphorus.simulator.diagnostics.errors import DataError
 from bosphorus.simulator.learning import Task
-from bosphorus.simulator.learning.decoding import continue_prompt
 from bosphorus.simulator.learning.models.linear import linear
 from bosphorus.simulator.learning.models.ngram import ngram
 from bosphorus.simulator.learning.models.recurrent_networks import gru, lstm
 from bosphorus.simulator.learning.models.transformer import transformer
-from bosphorus.simulator.learning.word_vectors import WordVectors
+from bosphorus.simulator.learning.scores.decoding import continue_prompt
+from bosphorus.simulator.learning.scores.word_vectors import WordVectors
 
 NAMES = ['<unknown>', '<mask>', 'king', 'queen', 'man', 'woman', 'bread']
 ROYAL, FEMALE, FOOD = np.eye(3)

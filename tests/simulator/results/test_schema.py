@@ -56,7 +56,7 @@ RECORDERS_AND_MIGRATIONS = (
 ALLOWED_LISTS = {
     # Released names and the order of released columns
     'simulator/cli/plan.py': 1,
-    'simulator/scenario/sections/search.py': 1,
+    'simulator/keys/sections/search.py': 1,
     'simulator/sweep/table.py': 2,
     # The x-axes of curves, some of which are also metrics
     'analysis/figures/curves.py': 2,

@@ -8,7 +8,7 @@ from itertools import count
 import numpy as np
 import pytest
 
-from bosphorus.simulator.learning.requests import decay_statistics
+from bosphorus.simulator.learning.gradients.requests import decay_statistics
 from bosphorus.simulator.recording import encoding, table
 from bosphorus.simulator.recording.store import STORE
 from bosphorus.simulator.training import Scoreboard
@@ -128,9 +128,7 @@ def test_a_signal_may_arrive_while_statistics_are_replaced(name, plugins, tmp_pa
             signal.raise_signal(signal.SIGINT)
         return decay_statistics(*arguments)
 
-    monkeypatch.setattr(
-        'bosphorus.simulator.training.runtime.lazy.training.decay_statistics', decay
-    )
+    monkeypatch.setattr('bosphorus.simulator.training.lazy.training.decay_statistics', decay)
     with pytest.raises(KeyboardInterrupt):
         attempt(scenario, tmp_path, plugins=plugins)
     resumed = attempt(scenario, tmp_path, plugins=plugins)

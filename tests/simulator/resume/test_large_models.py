@@ -13,7 +13,7 @@ import bosphorus
 from bosphorus.simulator.recording import store
 from bosphorus.simulator.recording.store import STORE
 from bosphorus.simulator.resume import Resumption, limit
-from bosphorus.simulator.training.journal.journal import Journal
+from bosphorus.simulator.training.basics.journal.journal import Journal
 from tests.simulator.resume.conftest import (
     ALWAYS,
     Killed,

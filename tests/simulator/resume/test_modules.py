@@ -5,7 +5,7 @@ from concurrent.futures import ThreadPoolExecutor
 import pytest
 
 import bosphorus
-from bosphorus.simulator.learning import requests
+from bosphorus.simulator.learning.gradients import requests
 from tests.simulator.resume.conftest import assert_same_results, digits
 
 torch = pytest.importorskip('torch', reason='for `make test-torch`')

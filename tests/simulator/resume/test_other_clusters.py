@@ -18,7 +18,7 @@ from bosphorus.simulator.results.traces import read_manifest
 from bosphorus.simulator.resume import snapshots
 from bosphorus.simulator.resume.sharing import FOLDER, LENT_STORE, MAX_FAILURES, SharedTraining
 from bosphorus.simulator.sweep import Watcher
-from bosphorus.simulator.training.journal.journal import Journal
+from bosphorus.simulator.training.basics.journal.journal import Journal
 from tests.random_runs.clock_plugins import PATHS
 from tests.random_runs.test_other_clusters import PLUGINS
 from tests.simulator.resume.conftest import Attempt, assert_same_results, counting_trainings, digits

@@ -4,9 +4,9 @@ import numpy as np
 import pytest
 
 from bosphorus.simulator.seeds import Seeds, collect_streams
-from bosphorus.simulator.training.journal.journal import STREAMS_DIFFER, checksum_of
-from bosphorus.simulator.training.journal.marks import Skippable
-from bosphorus.simulator.training.journal.streams import Reading, Streams
+from bosphorus.simulator.training.basics.journal.journal import STREAMS_DIFFER, checksum_of
+from bosphorus.simulator.training.basics.journal.marks import Skippable
+from bosphorus.simulator.training.basics.journal.streams import Reading, Streams
 from tests.simulator.resume.conftest import (
     ALWAYS,
     assert_resumes,

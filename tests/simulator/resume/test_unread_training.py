@@ -8,9 +8,9 @@ import pytest
 from bosphorus.simulator.contracts.attacks import check_ignores_own
 from bosphorus.simulator.contracts.check import ContractError
 from bosphorus.simulator.registry import ATTACKS
+from bosphorus.simulator.training.lazy.vectors import Vector
 from bosphorus.simulator.training.runtime.attacks import unread
-from bosphorus.simulator.training.runtime.lazy.vectors import Vector
-from bosphorus.simulator.training.runtime.scoring.rounds import Rounds
+from bosphorus.simulator.training.runtime.execution.rounds import Rounds
 from tests.algorithms import (
     DATA_PARALLEL,
     count_servers,

@@ -4,14 +4,14 @@ from itertools import pairwise
 
 import pytest
 
+from bosphorus.simulator.assembly.adversary import adversary_of
 from bosphorus.simulator.diagnostics.errors import QuantityError, ScenarioError
+from bosphorus.simulator.keys.schema import Byzantine, Scenario
+from bosphorus.simulator.keys.sections.attack_time import format_attack_time, parse_attack_time
 from bosphorus.simulator.registry import TOPOLOGIES
-from bosphorus.simulator.scenario.build.adversary import adversary_of
 from bosphorus.simulator.scenario.checks import check
-from bosphorus.simulator.scenario.schema import Byzantine, Scenario
-from bosphorus.simulator.scenario.sections.attack_time import format_attack_time, parse_attack_time
 from bosphorus.simulator.seeds import Seeds
-from bosphorus.simulator.training.adversary import AttackTime
+from bosphorus.simulator.training.basics.adversary import AttackTime
 
 
 def scenario(**section):

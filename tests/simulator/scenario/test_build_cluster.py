@@ -3,9 +3,9 @@
 import numpy as np
 import pytest
 
+from bosphorus.simulator.assembly.cluster import build_devices, build_graph, build_network
 from bosphorus.simulator.cluster.selectors import nodes_named
 from bosphorus.simulator.diagnostics.errors import ScenarioError
-from bosphorus.simulator.scenario.build.cluster import build_devices, build_graph, build_network
 from bosphorus.simulator.seeds import Seeds
 
 

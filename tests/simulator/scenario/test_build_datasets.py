@@ -6,15 +6,15 @@ import numpy as np
 import pandas as pd
 import pytest
 
+from bosphorus.simulator.assembly.datasets import load_dataset
 from bosphorus.simulator.diagnostics.errors import DataError
 from bosphorus.simulator.files import digests
 from bosphorus.simulator.learning.data import table
 from bosphorus.simulator.registry import OPERATION_GRAPHS, RULES
 from bosphorus.simulator.registry.learning import DATA
 from bosphorus.simulator.registry.plugins import use_plugins
-from bosphorus.simulator.scenario.build.datasets import load_dataset
-from bosphorus.simulator.training.runtime.lazy.rules import takes_context
-from bosphorus.simulator.training.workloads.placement import _operations
+from bosphorus.simulator.training.algorithms.workloads.placement import _operations
+from bosphorus.simulator.training.runtime.combine.rules import takes_context
 
 
 @pytest.mark.parametrize(('options', 'shared'), [({}, True), ({'shuffled': True}, False)])

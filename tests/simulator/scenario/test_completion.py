@@ -4,11 +4,11 @@ import numpy as np
 import pytest
 from scipy.stats import hypergeom
 
+from bosphorus.simulator.assembly.adversary import adversary_of
+from bosphorus.simulator.assembly.setup import build_setup
 from bosphorus.simulator.diagnostics.errors import ScenarioError
 from bosphorus.simulator.registry.plugins import use_plugins
 from bosphorus.simulator.scenario import load_text
-from bosphorus.simulator.scenario.build.adversary import adversary_of
-from bosphorus.simulator.scenario.build.setup import build_setup
 from bosphorus.simulator.scenario.tools.editors import scenario_schema
 from bosphorus.simulator.seeds import Seeds
 

@@ -4,13 +4,13 @@ from dataclasses import replace
 
 import pytest
 
+from bosphorus.simulator.assembly.cluster import build_devices, build_graph, device_profile_of
 from bosphorus.simulator.cluster.devices.presets import GPUS, preset_name, stack_profile
 from bosphorus.simulator.diagnostics.errors import ScenarioError
+from bosphorus.simulator.keys.schema import Scenario
+from bosphorus.simulator.keys.sections.profile_file import format_profile, read_profile
 from bosphorus.simulator.scenario import RunSpec
-from bosphorus.simulator.scenario.build.cluster import build_devices, build_graph, device_profile_of
 from bosphorus.simulator.scenario.load import load_text
-from bosphorus.simulator.scenario.schema import Scenario
-from bosphorus.simulator.scenario.sections.profile_file import format_profile, read_profile
 from bosphorus.simulator.seeds import Seeds
 
 GIB = 2**30

@@ -7,7 +7,7 @@ from hypothesis import given
 from hypothesis import strategies as st
 
 from bosphorus.simulator.diagnostics.errors import ScenarioError
-from bosphorus.simulator.scenario.document import Mark, Node, parse, read_text
+from bosphorus.simulator.keys.document import Mark, Node, parse, read_text
 from bosphorus.simulator.scenario.spec import to_yaml
 
 

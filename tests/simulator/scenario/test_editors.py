@@ -6,10 +6,10 @@ import pytest
 from jsonschema import Draft7Validator
 
 from bosphorus.simulator.cli import lookup
+from bosphorus.simulator.keys.document import parse
 from bosphorus.simulator.registry import CATALOGUES
 from bosphorus.simulator.registry.plugins import use_plugins
 from bosphorus.simulator.scenario import load_text
-from bosphorus.simulator.scenario.document import parse
 from bosphorus.simulator.scenario.tools.editors import scenario_schema
 from bosphorus.simulator.shipped import home, list_shipped
 from tests.docs.manual import shipped_validator

@@ -2,10 +2,10 @@
 
 import pytest
 
+from bosphorus.simulator.assembly.formulas import formulas
+from bosphorus.simulator.assembly.setup import build_run_info
 from bosphorus.simulator.registry import COLLECTIVES
 from bosphorus.simulator.scenario import load_text
-from bosphorus.simulator.scenario.build.formulas import formulas
-from bosphorus.simulator.scenario.build.setup import build_run_info
 
 ALL_REDUCES = {
     'all_to_all': 'm (m − 1) N', 'master_worker': '2 (m − 1) N', 'tree': '2 (m − 1) N',

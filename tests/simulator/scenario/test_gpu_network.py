@@ -4,7 +4,7 @@ import json
 
 import pytest
 
-from bosphorus.simulator.scenario.build.cluster import build_cluster_setup
+from bosphorus.simulator.assembly.cluster import build_cluster_setup
 from bosphorus.simulator.scenario.load import load_text
 from bosphorus.simulator.scenario.tools.readings import cluster_reading
 from tests.simulator.scenario.test_hardware import summary_of

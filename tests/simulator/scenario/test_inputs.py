@@ -5,8 +5,8 @@ from pathlib import Path
 import numpy as np
 import pytest
 
+from bosphorus.simulator.assembly.inputs import input_files, without_folders
 from bosphorus.simulator.scenario import load
-from bosphorus.simulator.scenario.inputs import input_files, without_folders
 
 TEXT = """\
 stop: {rounds: 1}

@@ -6,7 +6,7 @@ from hypothesis import strategies as st
 from pydantic import TypeAdapter
 
 from bosphorus.simulator.diagnostics.errors import QuantityError
-from bosphorus.simulator.scenario.sections.interval import Interval, format_interval, parse_interval
+from bosphorus.simulator.keys.sections.interval import Interval, format_interval, parse_interval
 from bosphorus.simulator.training import Every
 
 

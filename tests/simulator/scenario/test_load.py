@@ -7,8 +7,8 @@ from hypothesis import given, settings
 from hypothesis import strategies as st
 
 from bosphorus.simulator.diagnostics.errors import ScenarioError
+from bosphorus.simulator.keys.document import parse
 from bosphorus.simulator.scenario import RunSpec, load, load_text
-from bosphorus.simulator.scenario.document import parse
 
 
 def unchecked(_):

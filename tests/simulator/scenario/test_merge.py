@@ -2,7 +2,7 @@
 
 import pytest
 
-from bosphorus.simulator.scenario.document import parse
+from bosphorus.simulator.keys.document import parse
 from bosphorus.simulator.scenario.reading.expand import SHAPE
 from bosphorus.simulator.scenario.reading.merge import drop_null_keys, merge
 

@@ -12,9 +12,9 @@ from click.testing import CliRunner
 
 from bosphorus.simulator.cli import main
 from bosphorus.simulator.diagnostics.errors import ScenarioError
+from bosphorus.simulator.keys.document import parse
+from bosphorus.simulator.keys.spelling import shape_at, split_key
 from bosphorus.simulator.scenario import load_text
-from bosphorus.simulator.scenario.document import parse
-from bosphorus.simulator.scenario.spelling import shape_at, split_key
 
 pytestmark = pytest.mark.slow
 

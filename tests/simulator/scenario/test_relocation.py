@@ -8,11 +8,11 @@ from pathlib import Path
 import pytest
 from click.testing import CliRunner
 
+from bosphorus.simulator.assembly.inputs import files_named
 from bosphorus.simulator.cli import main
 from bosphorus.simulator.diagnostics.errors import ScenarioError
 from bosphorus.simulator.results.provenance import plugin_file
 from bosphorus.simulator.scenario import load
-from bosphorus.simulator.scenario.inputs import files_named
 from tests.simulator.learning.data.standard_files import LABELS, mnist_files, write
 
 TABLE = 'x,y\n' + ''.join(f'{row % 7}.5,{row % 2}\n' for row in range(40))

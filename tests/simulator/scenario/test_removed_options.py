@@ -3,8 +3,8 @@
 import pytest
 
 from bosphorus import ScenarioError
+from bosphorus.simulator.keys.sections.profile_file import read_profile
 from bosphorus.simulator.scenario.load import load_text
-from bosphorus.simulator.scenario.sections.profile_file import read_profile
 
 SCENARIO = """
 stop: {rounds: 1}

@@ -5,13 +5,13 @@ import inspect
 import pytest
 import yaml
 
+from bosphorus.simulator.assembly.setup import build_setup
 from bosphorus.simulator.registry import CATALOGUES, KINDS
 from bosphorus.simulator.registry.interactive import Component
 from bosphorus.simulator.registry.plugins import use_plugins
 from bosphorus.simulator.scenario import load_text
-from bosphorus.simulator.scenario.build.setup import build_setup
 from bosphorus.simulator.scenario.tools.readings import cluster_reading
-from bosphorus.simulator.training.prediction.sizes import Sizes, sizes_of
+from bosphorus.simulator.training.basics.prediction.sizes import Sizes, sizes_of
 from tests.simulator.training.conftest import run
 
 NAMES = (

@@ -5,8 +5,8 @@ import pytest
 from hypothesis import given, settings
 from hypothesis import strategies as st
 
+from bosphorus.simulator.keys.sections.search import SEARCH_LAWS, Search, sample_axis
 from bosphorus.simulator.scenario.reading.trials import trial_settings
-from bosphorus.simulator.scenario.sections.search import SEARCH_LAWS, Search, sample_axis
 
 RATE = '{log_uniform: {low: 0.01, high: 1}}'
 

@@ -6,12 +6,12 @@ import pytest
 
 import bosphorus
 from bosphorus.plugin import algorithm
+from bosphorus.simulator.assembly.cluster import reuse_clusters
+from bosphorus.simulator.assembly.run_info import samples_per_round
+from bosphorus.simulator.assembly.setup import build_setup
 from bosphorus.simulator.diagnostics.errors import ScenarioError
 from bosphorus.simulator.registry.plugins import use_plugins
 from bosphorus.simulator.scenario import load_text
-from bosphorus.simulator.scenario.build.cluster import reuse_clusters
-from bosphorus.simulator.scenario.build.run_info import samples_per_round
-from bosphorus.simulator.scenario.build.setup import build_setup
 from bosphorus.simulator.seeds import Seeds
 from bosphorus.simulator.training import RunInfo
 
@@ -91,7 +91,7 @@ def test_every_callback_sees_the_same_run_info(tmp_path):
 def test_the_builder_sets_every_field_of_the_run_info(runs):
     info = build_setup(runs()[0].scenario).info
     unset = {field.name for field in fields(RunInfo)} - {*vars(info), *vars(type(info))}
-    assert not unset, 'Fill these in simulator/scenario/build/run_info.py'
+    assert not unset, 'Fill these in simulator/assembly/run_info.py'
 
 
 def test_a_run_never_shares_its_network_with_the_checks(runs):

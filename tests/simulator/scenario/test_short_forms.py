@@ -5,9 +5,9 @@ import json
 import pytest
 
 import bosphorus
+from bosphorus.simulator.keys.document import parse
 from bosphorus.simulator.registry import CATALOGUES
 from bosphorus.simulator.scenario import load_text
-from bosphorus.simulator.scenario.document import parse
 from bosphorus.simulator.signatures import Catalogue
 
 COMPRESSION = 'training.parameter_server.compression'

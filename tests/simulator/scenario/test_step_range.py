@@ -11,7 +11,7 @@ from bosphorus.analysis.report.figures.main_figure import answer
 from bosphorus.analysis.report.remarks import caveat_line
 from bosphorus.analysis.report.study import Study
 from bosphorus.analysis.values.run_values import value_of
-from bosphorus.simulator.scenario.build.step_range import RING_ON_TWO_MACHINES
+from bosphorus.simulator.assembly.step_range import RING_ON_TWO_MACHINES
 
 pytestmark = [pytest.mark.slow, pytest.mark.filterwarnings('ignore::bosphorus.BosphorusWarning')]
 

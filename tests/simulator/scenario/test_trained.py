@@ -5,16 +5,16 @@ from pathlib import Path
 import numpy as np
 import pytest
 
+from bosphorus.simulator.assembly.inputs import input_files
+from bosphorus.simulator.assembly.model_files import find_model_file, read_model
+from bosphorus.simulator.assembly.trained import Trained
+from bosphorus.simulator.assembly.weights import write_weights
 from bosphorus.simulator.diagnostics.errors import DataError
 from bosphorus.simulator.recording import Identity, RunFolder
 from bosphorus.simulator.results.traces import read_manifest
 from bosphorus.simulator.runner import execute
 from bosphorus.simulator.scenario import RunSpec
-from bosphorus.simulator.scenario.build.model_files import find_model_file, read_model
-from bosphorus.simulator.scenario.build.trained import Trained
-from bosphorus.simulator.scenario.build.weights import write_weights
 from bosphorus.simulator.scenario.checks import check
-from bosphorus.simulator.scenario.inputs import input_files
 
 TEXT = {'text': {'length': 12, 'vocabulary': 30, 'samples': 120}}
 

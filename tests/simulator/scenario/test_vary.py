@@ -6,10 +6,10 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
+from bosphorus.simulator.keys.document import parse
 from bosphorus.simulator.learning.data.downloads import without_downloads
 from bosphorus.simulator.registry.plugins import use_plugins
 from bosphorus.simulator.scenario import load, load_text
-from bosphorus.simulator.scenario.document import parse
 from bosphorus.simulator.scenario.reading.vary import Grid, overlaps, read_grid, read_variants
 from bosphorus.simulator.shipped import home
 

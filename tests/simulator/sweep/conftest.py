@@ -8,8 +8,8 @@ from pathlib import Path
 import pytest
 
 from bosphorus.simulator.recording import Identity
+from bosphorus.simulator.remote import code_archive, session
 from bosphorus.simulator.sweep import Job
-from bosphorus.simulator.sweep.remote import code_archive, session
 
 STAND_IN = '''
 """A run: draws, multiplies, records; and misbehaves if the spec says so."""

@@ -10,8 +10,8 @@ import pytest
 
 from bosphorus.simulator.host.atomic import replacing
 from bosphorus.simulator.recording import RunFolder, lock
+from bosphorus.simulator.remote.distribute import _adopt
 from bosphorus.simulator.sweep import Watcher, sweep
-from bosphorus.simulator.sweep.remote.distribute import _adopt
 
 SHORT = {'seed': 0, 'steps': 2}, {'seed': 1, 'steps': 2}
 SCENARIO = """\

@@ -15,13 +15,13 @@ import bosphorus
 from bosphorus.simulator.cli import main
 from bosphorus.simulator.host import devices
 from bosphorus.simulator.recording.folder import note
+from bosphorus.simulator.remote.code_archive import unpack_files
+from bosphorus.simulator.remote.job_archive import archive_of, job_in
 from bosphorus.simulator.scenario import load_text
 from bosphorus.simulator.sweep import Outcome, parallelism, supervisor, sweep
 from bosphorus.simulator.sweep.devices import assign_devices
 from bosphorus.simulator.sweep.estimate import Estimate
 from bosphorus.simulator.sweep.plan import plan
-from bosphorus.simulator.sweep.remote.code_archive import unpack_files
-from bosphorus.simulator.sweep.remote.job_archive import archive_of, job_in
 from bosphorus.simulator.sweep.worker import Worker
 
 SCENARIO = {

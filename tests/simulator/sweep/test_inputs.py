@@ -8,6 +8,7 @@ import pytest
 from click.testing import CliRunner
 
 import bosphorus
+from bosphorus.simulator.assembly.model_files import read_model
 from bosphorus.simulator.cli import main
 from bosphorus.simulator.diagnostics.errors import DataError
 from bosphorus.simulator.diagnostics.notices import BosphorusWarning
@@ -15,7 +16,6 @@ from bosphorus.simulator.results import provenance
 from bosphorus.simulator.results.provenance import stale_data_error
 from bosphorus.simulator.runner import execute
 from bosphorus.simulator.scenario import load
-from bosphorus.simulator.scenario.build.model_files import read_model
 from bosphorus.simulator.sweep import sweep
 from bosphorus.simulator.sweep.plan import plan
 from tests.simulator.learning.data.standard_files import CIFAR10, IDX_NAMES, mnist_files, write

@@ -13,7 +13,7 @@ from bosphorus.simulator.recording import Identity
 from bosphorus.simulator.recording.curve_points import CurvePoint
 from bosphorus.simulator.results.traces import read_manifest
 from bosphorus.simulator.sweep import Job, Watcher
-from bosphorus.simulator.sweep.observers import Observers, observing
+from bosphorus.simulator.tracking.observers import Observers, observing
 
 SCENARIO = {
     'name': 'watched',
@@ -212,7 +212,7 @@ def test_a_failed_tracker_is_given_up(tmp_path, monkeypatch, failing, retry_seco
         clock.return_value += retry_seconds
         raise RuntimeError('The request failed.')
 
-    monkeypatch.setattr('bosphorus.simulator.sweep.observers.monotonic', clock)
+    monkeypatch.setattr('bosphorus.simulator.tracking.observers.monotonic', clock)
     writer = Mock(**{f'{failing}.side_effect': fail})
     monkeypatch.setattr(tracking, 'writer_class', lambda name: Mock(return_value=writer))
     with pytest.warns(bosphorus.BosphorusWarning, match='export --track mlflow'):

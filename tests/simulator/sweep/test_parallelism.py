@@ -3,10 +3,11 @@
 import pytest
 from click.testing import CliRunner
 
+from bosphorus.simulator import launch
 from bosphorus.simulator.cli import main
 from bosphorus.simulator.recording import Progress, RunFolder
 from bosphorus.simulator.scenario import load_text
-from bosphorus.simulator.sweep import Outcome, launch, parallelism, sweep
+from bosphorus.simulator.sweep import Outcome, parallelism, sweep
 from bosphorus.simulator.sweep.plan import plan
 
 

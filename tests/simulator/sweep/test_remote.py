@@ -14,14 +14,14 @@ import bosphorus
 from bosphorus.simulator.cli import main
 from bosphorus.simulator.diagnostics.errors import BosphorusError
 from bosphorus.simulator.registry.plugins import use_plugins
+from bosphorus.simulator.remote import distribute
+from bosphorus.simulator.remote.code_archive import CodeArchive, pack_files, unpack_files
+from bosphorus.simulator.remote.job_archive import archive_of, job_in
 from bosphorus.simulator.results.traces import read_manifest
 from bosphorus.simulator.runner import execute
 from bosphorus.simulator.scenario import load
 from bosphorus.simulator.sweep import Watcher, sweep
 from bosphorus.simulator.sweep.plan import plan
-from bosphorus.simulator.sweep.remote import distribute
-from bosphorus.simulator.sweep.remote.code_archive import CodeArchive, pack_files, unpack_files
-from bosphorus.simulator.sweep.remote.job_archive import archive_of, job_in
 from tests.dask_cluster import local_cluster
 
 SCENARIO = """\

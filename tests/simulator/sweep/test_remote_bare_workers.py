@@ -16,14 +16,14 @@ from click.testing import CliRunner
 import bosphorus
 from bosphorus.simulator.cli import main
 from bosphorus.simulator.registry.plugins import use_plugins
+from bosphorus.simulator.remote import distribute
+from bosphorus.simulator.remote.code_archive import CodeArchive
+from bosphorus.simulator.remote.remote_task import _unpack_code
 from bosphorus.simulator.results.traces import read_manifest
 from bosphorus.simulator.runner import execute
 from bosphorus.simulator.scenario import load
 from bosphorus.simulator.sweep import sweep
 from bosphorus.simulator.sweep.plan import plan
-from bosphorus.simulator.sweep.remote import distribute
-from bosphorus.simulator.sweep.remote.code_archive import CodeArchive
-from bosphorus.simulator.sweep.remote.remote_task import _unpack_code
 from tests.kernel_cache import copy_kernel_cache
 
 pytestmark = pytest.mark.slow

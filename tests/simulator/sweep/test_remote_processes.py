@@ -9,8 +9,8 @@ import pytest
 from distributed import Client
 
 import bosphorus
+from bosphorus.simulator.remote import session
 from bosphorus.simulator.results.traces import read_manifest
-from bosphorus.simulator.sweep.remote import session
 from tests.dask_cluster import local_cluster, wait_until
 
 pytestmark = pytest.mark.slow

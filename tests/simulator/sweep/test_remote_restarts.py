@@ -11,12 +11,12 @@ from types import SimpleNamespace
 
 import pytest
 
+from bosphorus.simulator.remote import distribute, session, waiting
 from bosphorus.simulator.results.traces import read_manifest
 from bosphorus.simulator.runner import execute
 from bosphorus.simulator.scenario import load_text
 from bosphorus.simulator.sweep import Watcher, sweep
 from bosphorus.simulator.sweep.plan import plan
-from bosphorus.simulator.sweep.remote import distribute, session, waiting
 from tests.dask_cluster import local_cluster, wait_until
 
 pytestmark = pytest.mark.slow
@@ -102,7 +102,7 @@ def test_a_run_survives_many_workers_that_retire_in_succession():
 
 
 def test_a_result_that_leaves_with_the_last_worker_is_computed_again(monkeypatch):
-    tasks = import_module('bosphorus.simulator.sweep.remote.distribute')._Tasks
+    tasks = import_module('bosphorus.simulator.remote.distribute')._Tasks
     store = tasks._store
 
     def retire_and_store(*arguments):

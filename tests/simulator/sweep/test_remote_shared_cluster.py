@@ -15,8 +15,8 @@ import pytest
 from distributed import Client, WorkerPlugin
 
 import bosphorus
+from bosphorus.simulator.remote import input_upload
 from bosphorus.simulator.results.traces import read_manifest
-from bosphorus.simulator.sweep.remote import input_upload
 from tests.dask_cluster import local_cluster, wait_until
 
 pytestmark = [pytest.mark.slow, pytest.mark.usefixtures('quiet_dask')]

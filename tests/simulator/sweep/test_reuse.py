@@ -12,9 +12,9 @@ import numpy as np
 import pytest
 
 import bosphorus
+from bosphorus.simulator.assembly.model_files import find_model_file
 from bosphorus.simulator.diagnostics.notices import BosphorusWarning
 from bosphorus.simulator.robust.aggregation.coordinatewise import median
-from bosphorus.simulator.scenario.build.model_files import find_model_file
 
 
 def scenario(rule):

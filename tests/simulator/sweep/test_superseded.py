@@ -11,10 +11,10 @@ from bosphorus.analysis.compare import compare
 from bosphorus.analysis.reading.load import load
 from bosphorus.analysis.report.remarks import notice_lines
 from bosphorus.analysis.report.study import Study
+from bosphorus.simulator.assembly.model_files import find_model_file
 from bosphorus.simulator.cli import main
 from bosphorus.simulator.diagnostics.errors import DataError, RunFolderError
 from bosphorus.simulator.diagnostics.notices import BosphorusWarning
-from bosphorus.simulator.scenario.build.model_files import find_model_file
 
 pytestmark = pytest.mark.filterwarnings(
     'error::bosphorus.simulator.diagnostics.notices.BosphorusWarning'

@@ -10,15 +10,15 @@ import pytest
 from click.testing import CliRunner
 
 import bosphorus
+from bosphorus.simulator.assembly.model_files import find_model_file
 from bosphorus.simulator.cli import main
 from bosphorus.simulator.diagnostics.errors import RunFolderError
 from bosphorus.simulator.diagnostics.notices import BosphorusWarning
 from bosphorus.simulator.results.what_if import index_file, read_index
 from bosphorus.simulator.scenario import load_text
-from bosphorus.simulator.scenario.build.model_files import find_model_file
 from bosphorus.simulator.scenario.reading.comparison import compared_metric
 from bosphorus.simulator.scenario.tools.changes import changed_runs
-from bosphorus.simulator.training.progress.scoreboard import Scoreboard
+from bosphorus.simulator.training.measurement.progress.scoreboard import Scoreboard
 
 pytestmark = [
     pytest.mark.slow,

@@ -245,7 +245,7 @@ def test_interrupted_run_continues_without_duplicates(tool):
 KILLED = """
 import os, signal
 import bosphorus
-from bosphorus.simulator.sweep import observers
+from bosphorus.simulator.tracking import observers
 
 def kill(event):
     if event.round == 6:

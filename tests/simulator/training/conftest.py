@@ -11,6 +11,7 @@ import pytest
 
 from bosphorus.simulator.cluster.cluster import Cluster, Devices, LinkSettings
 from bosphorus.simulator.cluster.networking.network import Network
+from bosphorus.simulator.keys.schema import Scenario
 from bosphorus.simulator.learning import Learning
 from bosphorus.simulator.learning.data.synthetic import blobs
 from bosphorus.simulator.learning.models.linear import linear
@@ -21,7 +22,6 @@ from bosphorus.simulator.recording.options import NOTHING
 from bosphorus.simulator.registry import KINDS, STRAGGLERS, TOPOLOGIES
 from bosphorus.simulator.runner import execute
 from bosphorus.simulator.scenario.checks import check
-from bosphorus.simulator.scenario.schema import Scenario
 from bosphorus.simulator.seeds import Seeds
 from bosphorus.simulator.training import Every, Experiment, Scoreboard, Stop
 

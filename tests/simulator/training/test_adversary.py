@@ -7,7 +7,12 @@ from hypothesis import strategies as st
 
 from bosphorus.simulator.registry import ATTACKS
 from bosphorus.simulator.seeds import Seeds
-from bosphorus.simulator.training.adversary import Adversary, Attackers, AttackPeriod, AttackTime
+from bosphorus.simulator.training.basics.adversary import (
+    Adversary,
+    Attackers,
+    AttackPeriod,
+    AttackTime,
+)
 
 
 def adversary(*attacks, devices=(1, 3), period=AttackPeriod(), knowledge='all'):

@@ -7,7 +7,12 @@ from bosphorus.simulator.collectives import Ranks, apply
 from bosphorus.simulator.registry import ALL_REDUCES, ATTACKS, FAULTS, KINDS
 from bosphorus.simulator.seeds import Seeds
 from bosphorus.simulator.training import RunInfo
-from bosphorus.simulator.training.adversary import Adversary, Attackers, AttackPeriod, AttackTime
+from bosphorus.simulator.training.basics.adversary import (
+    Adversary,
+    Attackers,
+    AttackPeriod,
+    AttackTime,
+)
 
 BYZANTINE = 2
 ATTACK = {'constant': {'value': 1e3}}

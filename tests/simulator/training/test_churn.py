@@ -8,7 +8,12 @@ from bosphorus.simulator.diagnostics.errors import StalledError
 from bosphorus.simulator.registry import ATTACKS, FAULTS, KINDS
 from bosphorus.simulator.results.traces import part_paths
 from bosphorus.simulator.seeds import Seeds
-from bosphorus.simulator.training.adversary import Adversary, Attackers, AttackPeriod, AttackTime
+from bosphorus.simulator.training.basics.adversary import (
+    Adversary,
+    Attackers,
+    AttackPeriod,
+    AttackTime,
+)
 from tests.simulator.training.conftest import messages, run, short_run, table, write_traces
 
 SPARSE = {'compression': ['top_k', 'error_feedback']}

@@ -2,7 +2,7 @@
 
 import pytest
 
-from bosphorus.simulator.scenario.schema import Scenario
+from bosphorus.simulator.keys.schema import Scenario
 from tests.simulator.training.conftest import run, table
 
 MODEL_BYTES = 2600  # 650 parameters

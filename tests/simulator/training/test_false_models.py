@@ -6,7 +6,12 @@ import pytest
 from bosphorus.simulator.registry import ATTACKS
 from bosphorus.simulator.robust.attacks.attack import attack
 from bosphorus.simulator.seeds import Seeds
-from bosphorus.simulator.training.adversary import Adversary, Attackers, AttackPeriod, AttackTime
+from bosphorus.simulator.training.basics.adversary import (
+    Adversary,
+    Attackers,
+    AttackPeriod,
+    AttackTime,
+)
 
 
 @pytest.fixture

@@ -6,7 +6,12 @@ import pytest
 from bosphorus.simulator.registry import ATTACKS, KINDS
 from bosphorus.simulator.seeds import Seeds
 from bosphorus.simulator.training import RunInfo
-from bosphorus.simulator.training.adversary import Adversary, Attackers, AttackPeriod, AttackTime
+from bosphorus.simulator.training.basics.adversary import (
+    Adversary,
+    Attackers,
+    AttackPeriod,
+    AttackTime,
+)
 
 
 @pytest.fixture

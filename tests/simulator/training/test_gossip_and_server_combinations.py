@@ -3,10 +3,10 @@
 import numpy as np
 import pytest
 
+from bosphorus.simulator.keys.schema import Scenario
 from bosphorus.simulator.registry import RULES
-from bosphorus.simulator.scenario.schema import Scenario
-from bosphorus.simulator.training.gossip.mixing import by_rule, median, trimmed_mean
-from bosphorus.simulator.training.server.bookkeeping import min_vectors
+from bosphorus.simulator.training.algorithms.server.bookkeeping import min_vectors
+from bosphorus.simulator.training.basics.overlays.mixing import by_rule, median, trimmed_mean
 from tests.simulator.training.conftest import model, run, table
 
 TOP_K = [{'top_k': {'fraction': 0.05}}]

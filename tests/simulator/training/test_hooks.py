@@ -24,7 +24,7 @@ from bosphorus.simulator.registry import KINDS, PROTOCOLS
 from bosphorus.simulator.registry.interactive import Component
 from bosphorus.simulator.registry.plugins import use_plugins
 from bosphorus.simulator.scenario import load_text
-from bosphorus.simulator.training.options import RESERVED
+from bosphorus.simulator.training.basics.options import RESERVED
 from tests.simulator.training.conftest import model, run
 
 LEARNING = {'data': {'blobs': {'samples': 200}}, 'model': 'linear', 'optimizer': 'sgd'}

@@ -5,7 +5,7 @@ import pytest
 
 from bosphorus.simulator.registry import ATTACKS, FAULTS
 from bosphorus.simulator.seeds import Seeds
-from bosphorus.simulator.training.adversary import Adversary, Attackers
+from bosphorus.simulator.training.basics.adversary import Adversary, Attackers
 
 
 @pytest.mark.slow

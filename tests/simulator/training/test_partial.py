@@ -10,7 +10,7 @@ from bosphorus.simulator.registry import ATTACKS, FAULTS, KINDS, RULES
 from bosphorus.simulator.robust.aggregation import flops
 from bosphorus.simulator.seeds import Seeds
 from bosphorus.simulator.training import Every, RunInfo
-from bosphorus.simulator.training.adversary import Adversary, Attackers
+from bosphorus.simulator.training.basics.adversary import Adversary, Attackers
 
 BANDWIDTH, LATENCY, SPEED = 1e6, 1e-3, 1e6  # of the fixture's star
 WORD = 8.0

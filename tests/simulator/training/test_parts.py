@@ -7,8 +7,8 @@ from hypothesis import given
 from hypothesis import strategies as st
 
 from bosphorus.simulator.registry import TOPOLOGIES
-from bosphorus.simulator.training.parallel.parts import check_grid, grid_of
-from bosphorus.simulator.training.run_info import RunInfo
+from bosphorus.simulator.training.algorithms.parallel.parts import check_grid, grid_of
+from bosphorus.simulator.training.basics.run_info import RunInfo
 
 
 def info(**options):

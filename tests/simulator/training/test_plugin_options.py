@@ -17,7 +17,7 @@ from bosphorus.simulator.registry.interactive import Component
 from bosphorus.simulator.registry.plugins import use_plugins
 from bosphorus.simulator.robust.aggregation import aggregate
 from bosphorus.simulator.scenario import load_text
-from bosphorus.simulator.training.options import RESERVED, SYNONYMS, Settings
+from bosphorus.simulator.training.basics.options import RESERVED, SYNONYMS, Settings
 from tests.simulator.scenario.test_reused_options import CASES, plugin_calling, scenario_with
 from tests.simulator.training.conftest import run
 

@@ -16,13 +16,13 @@ from bosphorus.simulator.registry import ATTACKS, AttackProperties
 from bosphorus.simulator.robust.attacks.measured_sets import build_test_set
 from bosphorus.simulator.seeds import Seeds
 from bosphorus.simulator.signatures import Catalogue
-from bosphorus.simulator.training.adversary import (
+from bosphorus.simulator.training.basics.adversary import (
     Adversary,
     Attackers,
     AttackPeriod,
     AttackTime,
 )
-from bosphorus.simulator.training.attack_training import as_shard
+from bosphorus.simulator.training.basics.attack_training import as_shard
 
 
 def learning(data=blobs):

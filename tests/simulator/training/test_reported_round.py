@@ -5,7 +5,7 @@ import pytest
 
 import bosphorus
 from bosphorus.plugin import algorithm
-from bosphorus.simulator.training.runtime.scoring import round_models
+from bosphorus.simulator.training.measurement.scores import round_models
 
 pytestmark = pytest.mark.filterwarnings('ignore::bosphorus.BosphorusWarning')
 

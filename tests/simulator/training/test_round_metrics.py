@@ -3,7 +3,7 @@
 import pytest
 
 import bosphorus
-from bosphorus.simulator.training.progress.monitors import Monitor
+from bosphorus.simulator.training.measurement.monitors import Monitor
 
 pytestmark = pytest.mark.slow
 
@@ -21,7 +21,7 @@ class RoundNumber(Monitor):
 @pytest.fixture
 def run(tmp_path, monkeypatch):
     monkeypatch.setattr(
-        'bosphorus.simulator.scenario.build.experiment.build_metrics',
+        'bosphorus.simulator.assembly.experiment.build_metrics',
         lambda _, board: [RoundNumber(board)],
     )
 

@@ -5,7 +5,7 @@ import numpy as np
 import pytest
 
 from bosphorus.simulator.cluster.networking.network import Network
-from bosphorus.simulator.training.run_info import RunInfo
+from bosphorus.simulator.training.basics.run_info import RunInfo
 
 
 @pytest.mark.parametrize('position', [0, 1, 2])

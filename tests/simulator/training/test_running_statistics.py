@@ -5,13 +5,13 @@ import pytest
 
 import bosphorus
 from bosphorus.plugin import algorithm
+from bosphorus.simulator.assembly.experiment import build_learning
+from bosphorus.simulator.assembly.setup import build_setup
 from bosphorus.simulator.compression import compose_stages
+from bosphorus.simulator.keys.schema import Scenario
 from bosphorus.simulator.recording import Identity, RunFolder
 from bosphorus.simulator.registry import COMPRESSORS
 from bosphorus.simulator.runner import execute
-from bosphorus.simulator.scenario.build.experiment import build_learning
-from bosphorus.simulator.scenario.build.setup import build_setup
-from bosphorus.simulator.scenario.schema import Scenario
 from tests.algorithms import NOT_FEDERATED, count_servers, limit_inner_steps
 from tests.simulator.training.conftest import NO_TRACES
 

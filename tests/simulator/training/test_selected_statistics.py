@@ -8,7 +8,7 @@ import pytest
 
 import bosphorus
 from bosphorus.plugin import Outcome
-from bosphorus.simulator.training.runtime.lazy.selection import Selection
+from bosphorus.simulator.training.lazy.selection import Selection
 from tests.simulator.training.test_running_statistics import learning_for, scenario
 
 pytestmark = [pytest.mark.slow, pytest.mark.filterwarnings('ignore::bosphorus.BosphorusWarning')]

@@ -12,10 +12,10 @@ import pytest
 import yaml
 from pytest import approx
 
+from bosphorus.simulator.assembly.predictions import predict_metrics
 from bosphorus.simulator.diagnostics.errors import ScenarioError
-from bosphorus.simulator.scenario.build.predictions import predict_metrics
+from bosphorus.simulator.keys.schema import Scenario
 from bosphorus.simulator.scenario.load import load_text
-from bosphorus.simulator.scenario.schema import Scenario
 from tests.simulator.training.conftest import model, run, table
 
 GB = 1e9

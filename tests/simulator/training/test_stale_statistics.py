@@ -109,7 +109,7 @@ def test_a_compensation_in_its_own_term_or_in_a_momentum_sets_nothing_back(
 
 def test_an_idle_server_is_not_blamed(run, monkeypatch):
     monkeypatch.setattr(
-        'bosphorus.simulator.training.diagnosis.stale_statistics.MAX_EXCESS_LOSS', -1
+        'bosphorus.simulator.training.diagnoses.stale_statistics.MAX_EXCESS_LOSS', -1
     )
     assert misfits(run({'parameter_server': {'sync': 'asp'}}, 4, rounds=2))
     assert not misfits(run({'gossip': {'protocol': 'pairwise'}}, 4, rounds=2))

@@ -5,8 +5,8 @@ from types import SimpleNamespace
 
 import pytest
 
-from bosphorus.simulator.scenario.schema import Scenario
-from bosphorus.simulator.training.progress.target import TargetChecks
+from bosphorus.simulator.keys.schema import Scenario
+from bosphorus.simulator.training.measurement.progress.target import TargetChecks
 from tests.simulator.training.conftest import run, table
 
 SAMPLED_CLIENTS = {

@@ -8,7 +8,7 @@ from bosphorus.simulator.diagnostics.errors import StalledError
 from bosphorus.simulator.registry import ATTACKS, FAULTS, KINDS
 from bosphorus.simulator.results.traces import part_paths
 from bosphorus.simulator.seeds import Seeds
-from bosphorus.simulator.training.adversary import Adversary, Attackers
+from bosphorus.simulator.training.basics.adversary import Adversary, Attackers
 from tests.simulator.training.conftest import write_traces
 
 BYZANTINE = 3

@@ -2,10 +2,10 @@
 
 import numpy as np
 
-from bosphorus.simulator.learning.batches import Batches
 from bosphorus.simulator.learning.data.shipped import digits
 from bosphorus.simulator.learning.models.mlp import mlp
 from bosphorus.simulator.learning.partitions.basic import iid
+from bosphorus.simulator.learning.samples.batches import Batches
 from bosphorus.simulator.seeds import Seeds
 from tests.validation.real_quickstart.settings import BATCH_SIZE, WORKERS
 

@@ -11,7 +11,7 @@ from itertools import cycle
 from typing import Any, NamedTuple
 
 from bosphorus.simulator.device_arrays import DeviceArray
-from bosphorus.simulator.learning.requests import ResultTuple
+from bosphorus.simulator.learning.gradients.requests import ResultTuple
 from bosphorus.simulator.learning.torch_backend.device import AT_ONCE, Device
 from bosphorus.simulator.learning.torch_backend.gpu_tasks import GpuTasks
 

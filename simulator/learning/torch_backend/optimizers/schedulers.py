@@ -15,7 +15,7 @@ from bosphorus.simulator.diagnostics.notices import warn
 from bosphorus.simulator.diagnostics.tracebacks import described_error, place_of
 from bosphorus.simulator.host.torch_internals import mark_as_stepped
 from bosphorus.simulator.learning.optimizers.optimizer import NEXT_STEP, Position
-from bosphorus.simulator.learning.schedules import Schedule
+from bosphorus.simulator.learning.optimizers.schedules import Schedule
 from bosphorus.simulator.learning.torch_backend.optimizers.joint import (
     join_optimizers,
     parameter_ids,

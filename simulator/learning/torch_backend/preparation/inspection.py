@@ -11,7 +11,7 @@ from bosphorus.simulator.host.torch_internals import intercept_operators, storag
 from bosphorus.simulator.learning.data.dataset import Samples
 from bosphorus.simulator.learning.models.gradient_cost import PASSES_PER_GRADIENT
 from bosphorus.simulator.learning.models.model import Array, Part
-from bosphorus.simulator.learning.padding import row_lengths
+from bosphorus.simulator.learning.samples.padding import row_lengths
 from bosphorus.simulator.learning.torch_backend.device import Tensor
 from bosphorus.simulator.learning.torch_backend.flops.counter import FlopCounter
 from bosphorus.simulator.learning.torch_backend.flops.layers import (

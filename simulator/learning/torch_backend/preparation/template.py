@@ -12,7 +12,7 @@ from typing import Any, NamedTuple
 
 from bosphorus.simulator.diagnostics.errors import DataError
 from bosphorus.simulator.host.torch_internals import FORWARD_HOOKS
-from bosphorus.simulator.learning.padding import expected_longest, row_lengths
+from bosphorus.simulator.learning.samples.padding import expected_longest, row_lengths
 from bosphorus.simulator.learning.task import NONE
 from bosphorus.simulator.learning.torch_backend.inputs import InputFormat
 from bosphorus.simulator.learning.torch_backend.lightning.trainer import attach_trainer, trainer_of

@@ -10,11 +10,11 @@ import numpy as np
 from numpy.typing import NDArray
 
 from bosphorus.simulator.learning.arrays import Floats, freeze_array
+from bosphorus.simulator.learning.gradients.requests import GRADIENT, GradientRequest, ResultTuple
 from bosphorus.simulator.learning.models.layer import Shape
 from bosphorus.simulator.learning.models.model import Gradients
 from bosphorus.simulator.learning.models.network import Network
 from bosphorus.simulator.learning.optimizers.optimizer import State, is_builtin_update
-from bosphorus.simulator.learning.requests import GRADIENT, GradientRequest, ResultTuple
 from bosphorus.simulator.learning.torch_backend.seeding import seed_of
 from bosphorus.simulator.learning.torch_backend.twins.layout import Layout
 

@@ -16,12 +16,9 @@ from numpy.typing import NDArray
 from bosphorus.simulator.diagnostics.notices import warn
 from bosphorus.simulator.host.torch_internals import add_to_each
 from bosphorus.simulator.learning.arrays import Floats, freeze_array
-from bosphorus.simulator.learning.batches import Indices
 from bosphorus.simulator.learning.data.dataset import Samples
-from bosphorus.simulator.learning.optimizers.descent import SgdUpdate
-from bosphorus.simulator.learning.optimizers.optimizer import Position, State, Update, module_update
-from bosphorus.simulator.learning.regularization import nonconvex_penalty
-from bosphorus.simulator.learning.requests import (
+from bosphorus.simulator.learning.gradients.regularization import nonconvex_penalty
+from bosphorus.simulator.learning.gradients.requests import (
     GRADIENT,
     GradientRequest,
     LoadBatches,
@@ -29,6 +26,9 @@ from bosphorus.simulator.learning.requests import (
     Turn,
     decay_statistics,
 )
+from bosphorus.simulator.learning.optimizers.descent import SgdUpdate
+from bosphorus.simulator.learning.optimizers.optimizer import Position, State, Update, module_update
+from bosphorus.simulator.learning.samples.batches import Indices
 from bosphorus.simulator.learning.torch_backend.capture.graphs import (
     CapturedPass,
     NotCapturableError,
@@ -47,7 +47,7 @@ from bosphorus.simulator.learning.torch_backend.state.replica import Replica
 from bosphorus.simulator.learning.torch_backend.workers.copies import ModuleCopy
 
 if TYPE_CHECKING:
-    from bosphorus.simulator.learning.regularization import Regularization
+    from bosphorus.simulator.learning.gradients.regularization import Regularization
 
 
 class _Batch(NamedTuple):

@@ -16,6 +16,20 @@ from bosphorus.simulator.host.process import reproducible_torch
 from bosphorus.simulator.host.torch_internals import global_hooks, replace_values
 from bosphorus.simulator.learning.arrays import DIVERGENCE, Floats, freeze_array
 from bosphorus.simulator.learning.data.dataset import Samples
+from bosphorus.simulator.learning.gradients.arguments import (
+    ModelSlot,
+    TensorSlot,
+    UserFunction,
+    download,
+    map_leaves,
+)
+from bosphorus.simulator.learning.gradients.requests import (
+    GRADIENT,
+    GradientRequest,
+    LoadBatches,
+    ResultTuple,
+    Turn,
+)
 from bosphorus.simulator.learning.optimizers.optimizer import (
     Position,
     State,
@@ -23,24 +37,10 @@ from bosphorus.simulator.learning.optimizers.optimizer import (
     is_builtin_update,
     module_update,
 )
-from bosphorus.simulator.learning.requests import (
-    GRADIENT,
-    GradientRequest,
-    LoadBatches,
-    ResultTuple,
-    Turn,
-)
 from bosphorus.simulator.learning.torch_backend.capture.lanes import Lanes
 from bosphorus.simulator.learning.torch_backend.capture.proof import has_fixed_operations
 from bosphorus.simulator.learning.torch_backend.device import Tensor
 from bosphorus.simulator.learning.torch_backend.functions import standard_step
-from bosphorus.simulator.learning.torch_backend.functions.arguments import (
-    ModelSlot,
-    TensorSlot,
-    UserFunction,
-    download,
-    map_leaves,
-)
 from bosphorus.simulator.learning.torch_backend.functions.meter import Meter
 from bosphorus.simulator.learning.torch_backend.gpu_tasks import GpuTasks
 from bosphorus.simulator.learning.torch_backend.inputs import InputFormat, Step
@@ -72,7 +72,7 @@ from bosphorus.simulator.learning.torch_backend.workers.invariants import Invari
 from bosphorus.simulator.learning.torch_backend.workers.training import TrainingLoop
 
 if TYPE_CHECKING:
-    from bosphorus.simulator.learning.regularization import Regularization
+    from bosphorus.simulator.learning.gradients.regularization import Regularization
 
 Method = TypeVar('Method', bound=Callable[..., Any])
 

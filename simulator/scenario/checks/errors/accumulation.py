@@ -4,8 +4,8 @@ from __future__ import annotations
 
 from collections.abc import Iterator
 
-from bosphorus.simulator.scenario.schema import Scenario
-from bosphorus.simulator.scenario.sections.batches import FULL, MAX_BATCH_SIZE, written_sizes
+from bosphorus.simulator.keys.schema import Scenario
+from bosphorus.simulator.keys.sections.batches import FULL, MAX_BATCH_SIZE, written_sizes
 from bosphorus.simulator.signatures import Violation
 
 

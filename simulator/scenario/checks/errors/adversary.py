@@ -6,27 +6,23 @@ from collections.abc import Iterator
 
 import networkx as nx
 
+from bosphorus.simulator.assembly.adversary import configured_roles, roles_of, select_devices
 from bosphorus.simulator.diagnostics.errors import DataError, ScenarioError
+from bosphorus.simulator.keys.schema import WORKER_ROLES, Byzantine, Scenario
+from bosphorus.simulator.keys.sections.attack_time import format_attack_time
 from bosphorus.simulator.learning import Dataset
 from bosphorus.simulator.registry import AttackProperties
 from bosphorus.simulator.registry.robust import declares_test_set
 from bosphorus.simulator.robust.attacks.class_labels import with_positions
 from bosphorus.simulator.robust.attacks.composition import compose
 from bosphorus.simulator.robust.attacks.measured_sets import is_targeted
-from bosphorus.simulator.scenario.build.adversary import (
-    configured_roles,
-    roles_of,
-    select_devices,
-)
 from bosphorus.simulator.scenario.checks.errors.batches import poisoning_errors
 from bosphorus.simulator.scenario.checks.errors.poisoning import check_poisoning
-from bosphorus.simulator.scenario.schema import WORKER_ROLES, Byzantine, Scenario
-from bosphorus.simulator.scenario.sections.attack_time import format_attack_time
 from bosphorus.simulator.seeds import Seeds
 from bosphorus.simulator.signatures import Choice, Violation
-from bosphorus.simulator.training.adversary import AttackTime, Role, gradient_factor
-from bosphorus.simulator.training.attack_training import as_shard
-from bosphorus.simulator.training.run_info import nodes_with
+from bosphorus.simulator.training.basics.adversary import AttackTime, Role, gradient_factor
+from bosphorus.simulator.training.basics.attack_training import as_shard
+from bosphorus.simulator.training.basics.run_info import nodes_with
 
 Place = tuple[str | int, ...]
 

@@ -6,12 +6,12 @@ from collections.abc import Iterator
 
 import numpy as np
 
+from bosphorus.simulator.assembly.learning import crop_of
+from bosphorus.simulator.keys.schema import Scenario
 from bosphorus.simulator.learning import Dataset
 from bosphorus.simulator.learning.data.on_demand import lazy_inputs
 from bosphorus.simulator.registry import AttackProperties
 from bosphorus.simulator.robust.attacks import Shard, poison_samples
-from bosphorus.simulator.scenario.build.learning import crop_of
-from bosphorus.simulator.scenario.schema import Scenario
 from bosphorus.simulator.signatures import Choice, Violation
 
 TRIAL_SAMPLES = 256

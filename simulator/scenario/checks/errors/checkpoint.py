@@ -11,7 +11,7 @@ from bosphorus.simulator.registry import KINDS
 from bosphorus.simulator.signatures import Violation
 
 if TYPE_CHECKING:
-    from bosphorus.simulator.scenario.schema import Scenario
+    from bosphorus.simulator.keys.schema import Scenario
 
 
 def check_checkpoint(scenario: Scenario) -> Iterator[Violation]:

@@ -4,9 +4,9 @@ from __future__ import annotations
 
 from collections.abc import Iterator
 
+from bosphorus.simulator.keys.schema import Learning, Scenario
 from bosphorus.simulator.learning import Dataset
 from bosphorus.simulator.learning.data.joined_tables import FILE
-from bosphorus.simulator.scenario.schema import Learning, Scenario
 from bosphorus.simulator.signatures import Violation
 
 

@@ -4,8 +4,8 @@ from __future__ import annotations
 
 from collections.abc import Iterator
 
+from bosphorus.simulator.assembly.setup import RunSetup
 from bosphorus.simulator.diagnostics.notices import plural
-from bosphorus.simulator.scenario.build.setup import RunSetup
 from bosphorus.simulator.signatures import Violation
 
 

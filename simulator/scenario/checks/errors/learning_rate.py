@@ -4,10 +4,10 @@ from __future__ import annotations
 
 from collections.abc import Iterator
 
+from bosphorus.simulator.keys.schema import Scenario
 from bosphorus.simulator.registry import OPTIMIZERS
-from bosphorus.simulator.scenario.schema import Scenario
 from bosphorus.simulator.signatures import Choice, Violation
-from bosphorus.simulator.training.options import shared_option
+from bosphorus.simulator.training.basics.options import shared_option
 
 MESSAGE = (
     'Expected a value greater than 0, found 0. Only gossip accepts 0 in `learning.optimizer`, for '

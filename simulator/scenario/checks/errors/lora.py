@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Iterator
 
 from bosphorus.simulator.diagnostics.notices import warn
-from bosphorus.simulator.scenario.schema import Scenario
+from bosphorus.simulator.keys.schema import Scenario
 from bosphorus.simulator.signatures import Violation
 from bosphorus.simulator.training import RunInfo
 

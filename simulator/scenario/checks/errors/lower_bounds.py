@@ -5,11 +5,11 @@ from __future__ import annotations
 from collections.abc import Iterator, Mapping
 from typing import NamedTuple
 
+from bosphorus.simulator.keys.schema import Scenario
 from bosphorus.simulator.recording.columns import HORIZON
-from bosphorus.simulator.scenario.schema import Scenario
 from bosphorus.simulator.signatures import Choice
 from bosphorus.simulator.training import RunInfo
-from bosphorus.simulator.training.prediction.sizes import sizes_of
+from bosphorus.simulator.training.basics.prediction.sizes import sizes_of
 from bosphorus.simulator.units import format_bytes
 
 # Memory per message in bytes, measured with an all-to-all of 1500 ranks.
@@ -50,7 +50,7 @@ def messages_at_once(scenario: Scenario, info: RunInfo, figures: Mapping[str, fl
     training = scenario.training
     algorithm = training.options.get('algorithm')
     if isinstance(algorithm, Choice) and not training.properties.accepts_all_options:
-        from bosphorus.simulator.training.prediction.collective_plan import LARGE, Collective
+        from bosphorus.simulator.training.basics.prediction.collective_plan import LARGE, Collective
 
         sizes = sizes_of(training)
         steps = Collective.of(info, algorithm, sizes.vector_bytes).streamed.steps()

@@ -6,9 +6,9 @@ from collections.abc import Iterator
 
 import networkx as nx
 
-from bosphorus.simulator.scenario.schema import Scenario
+from bosphorus.simulator.keys.schema import Scenario
 from bosphorus.simulator.signatures import Violation
-from bosphorus.simulator.training.machines.grouping import gpus_by_node
+from bosphorus.simulator.training.basics.gpus.grouping import gpus_by_node
 
 
 def check_input_rate(scenario: Scenario, graph: nx.Graph[int]) -> Iterator[Violation]:

@@ -4,9 +4,9 @@ from __future__ import annotations
 
 from collections.abc import Iterator
 
+from bosphorus.simulator.assembly.speeds import measured_sections
+from bosphorus.simulator.keys.schema import Scenario
 from bosphorus.simulator.learning import Model
-from bosphorus.simulator.scenario.build.speeds import measured_sections
-from bosphorus.simulator.scenario.schema import Scenario
 from bosphorus.simulator.signatures import Violation
 
 

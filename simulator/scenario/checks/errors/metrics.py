@@ -6,13 +6,13 @@ from collections.abc import Collection, Iterator
 from typing import Any
 
 from bosphorus.simulator.diagnostics.errors import DataError
+from bosphorus.simulator.keys.schema import Scenario
 from bosphorus.simulator.learning import Dataset, Model
 from bosphorus.simulator.learning.torch_backend.detection import metric_directions
 from bosphorus.simulator.registry.metrics import ProbeProperties, ScoreProperties, rankable_metrics
 from bosphorus.simulator.results.measures import AVERAGE_MODEL_SCORES
 from bosphorus.simulator.results.metric_names import RESERVED_METRICS
 from bosphorus.simulator.results.traces import SUMMARY
-from bosphorus.simulator.scenario.schema import Scenario
 from bosphorus.simulator.signatures import Violation
 from bosphorus.simulator.signatures.hints import valid
 

@@ -7,11 +7,11 @@ from math import prod
 
 import networkx as nx
 
-from bosphorus.simulator.scenario.build.cluster import device_profile_of
-from bosphorus.simulator.scenario.build.deployment import architecture_of, plan_of, site_size
-from bosphorus.simulator.scenario.schema import Scenario
+from bosphorus.simulator.assembly.cluster import device_profile_of
+from bosphorus.simulator.assembly.deployment import architecture_of, plan_of, site_size
+from bosphorus.simulator.keys.schema import Scenario
 from bosphorus.simulator.signatures import Violation
-from bosphorus.simulator.training.run_info import nodes_with
+from bosphorus.simulator.training.basics.run_info import nodes_with
 
 
 def check_requirements(scenario: Scenario, graph: nx.Graph[int]) -> Iterator[Violation]:

@@ -5,16 +5,16 @@ from __future__ import annotations
 from collections import defaultdict, deque
 from collections.abc import Iterator
 
+from bosphorus.simulator.assembly.learning import crop_of
+from bosphorus.simulator.assembly.setup import build_setup
 from bosphorus.simulator.diagnostics.errors import BosphorusError
+from bosphorus.simulator.keys.schema import Byzantine, Scenario
 from bosphorus.simulator.robust.attacks.composition import compose
 from bosphorus.simulator.robust.attacks.defaults import Defaults
-from bosphorus.simulator.scenario.build.learning import crop_of
-from bosphorus.simulator.scenario.build.setup import build_setup
-from bosphorus.simulator.scenario.schema import Byzantine, Scenario
 from bosphorus.simulator.seeds import Seeds
 from bosphorus.simulator.signatures import Choice, Violation
-from bosphorus.simulator.training.poisoning import poison_shards
-from bosphorus.simulator.training.run_info import nodes_with
+from bosphorus.simulator.training.basics.poisoning import poison_shards
+from bosphorus.simulator.training.basics.run_info import nodes_with
 
 
 def check_poisoning(scenario: Scenario, role: str, section: Byzantine) -> Iterator[Violation]:

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Iterator
 
-from bosphorus.simulator.scenario.schema import Scenario
+from bosphorus.simulator.keys.schema import Scenario
 from bosphorus.simulator.signatures import Violation
 from bosphorus.simulator.training import RunInfo
 

@@ -4,10 +4,10 @@ from __future__ import annotations
 
 from collections.abc import Iterator
 
+from bosphorus.simulator.assembly.adversary import configured_roles
+from bosphorus.simulator.keys.schema import WORKER_ROLES, Scenario
 from bosphorus.simulator.registry import RULES
 from bosphorus.simulator.robust.aggregation.application import unwrap_rules
-from bosphorus.simulator.scenario.build.adversary import configured_roles
-from bosphorus.simulator.scenario.schema import WORKER_ROLES, Scenario
 from bosphorus.simulator.signatures import Choice, Violation
 from bosphorus.simulator.training import RunInfo
 

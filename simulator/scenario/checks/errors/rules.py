@@ -6,15 +6,15 @@ from collections.abc import Iterator
 
 import numpy as np
 
+from bosphorus.simulator.keys.schema import Learning
 from bosphorus.simulator.registry import MIXES, RULES
 from bosphorus.simulator.registry.training import NEEDS_ROUNDS
 from bosphorus.simulator.robust.aggregation import Context, aggregate, inputs_of
 from bosphorus.simulator.robust.aggregation.application import is_mean
 from bosphorus.simulator.scenario.checks.errors.robust_defaults import check_sign_step
-from bosphorus.simulator.scenario.schema import Learning
 from bosphorus.simulator.signatures import Choice, Violation
-from bosphorus.simulator.training.declaration.checks import NEEDS_ROOT_DATA
-from bosphorus.simulator.training.progress.stopping import Stop
+from bosphorus.simulator.training.basics.option_checks import NEEDS_ROOT_DATA
+from bosphorus.simulator.training.measurement.progress.stopping import Stop
 
 
 def check_rule_inputs(training: Choice, learning: Learning, stop: Stop) -> Iterator[Violation]:

@@ -4,9 +4,9 @@ from __future__ import annotations
 
 from collections.abc import Iterator
 
-from bosphorus.simulator.scenario.build.speeds import measured_sections
-from bosphorus.simulator.scenario.schema import Learning, Scenario
-from bosphorus.simulator.scenario.sections.batches import FULL, written_sizes
+from bosphorus.simulator.assembly.speeds import measured_sections
+from bosphorus.simulator.keys.schema import Learning, Scenario
+from bosphorus.simulator.keys.sections.batches import FULL, written_sizes
 from bosphorus.simulator.signatures import Violation
 
 _REMEDY = 'but the run is timing-only. Add `learning.data` and `learning.model`'

@@ -8,15 +8,18 @@ from dataclasses import replace
 from bosphorus.simulator.collectives import Ranks
 from bosphorus.simulator.diagnostics.messages import no_effect
 from bosphorus.simulator.diagnostics.notices import warn
+from bosphorus.simulator.keys.document import Node
+from bosphorus.simulator.keys.schema import Scenario
+from bosphorus.simulator.keys.spelling import Implied
 from bosphorus.simulator.registry import ALL_REDUCES
-from bosphorus.simulator.scenario.document import Node
-from bosphorus.simulator.scenario.schema import Scenario
-from bosphorus.simulator.scenario.spelling import Implied
 from bosphorus.simulator.signatures import Choice
 from bosphorus.simulator.training import RunInfo
-from bosphorus.simulator.training.exchange_rules import resolve_exchange, substitute_algorithm
-from bosphorus.simulator.training.options import DEFAULTS, Settings, rule_of
-from bosphorus.simulator.training.prediction.collective_plan import Collective, grid_sides
+from bosphorus.simulator.training.basics.exchange_rules import (
+    resolve_exchange,
+    substitute_algorithm,
+)
+from bosphorus.simulator.training.basics.options import DEFAULTS, Settings, rule_of
+from bosphorus.simulator.training.basics.prediction.collective_plan import Collective, grid_sides
 
 DEFAULT_ALGORITHMS = (DEFAULTS.algorithm, ALL_REDUCES.choice('auto'))
 

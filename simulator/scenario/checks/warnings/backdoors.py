@@ -9,6 +9,8 @@ from pathlib import Path
 
 import numpy as np
 
+from bosphorus.simulator.assembly.adversary import configured_roles
+from bosphorus.simulator.assembly.setup import RunSetup
 from bosphorus.simulator.diagnostics.errors import DataError
 from bosphorus.simulator.diagnostics.notices import warn
 from bosphorus.simulator.learning import Dataset
@@ -17,11 +19,9 @@ from bosphorus.simulator.robust.attacks.composition import RANGE_SAMPLES, compos
 from bosphorus.simulator.robust.attacks.images import read_pattern
 from bosphorus.simulator.robust.attacks.measured_sets import is_targeted
 from bosphorus.simulator.robust.attacks.trigger import MAX_PIXEL
-from bosphorus.simulator.scenario.build.adversary import configured_roles
-from bosphorus.simulator.scenario.build.setup import RunSetup
 from bosphorus.simulator.signatures import Choice
-from bosphorus.simulator.training.attack_training import as_shard
-from bosphorus.simulator.training.metrics.attack_success import NO_CLASSES
+from bosphorus.simulator.training.basics.attack_training import as_shard
+from bosphorus.simulator.training.measurement.scores.attack_success import NO_CLASSES
 
 MAX_OVERSHOOT = 10  # of a file's values over the data's; bytes on normalized images reach about 90
 

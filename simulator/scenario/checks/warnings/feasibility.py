@@ -5,13 +5,13 @@ from __future__ import annotations
 from collections.abc import Iterator
 from contextlib import suppress
 
+from bosphorus.simulator.assembly.adversary import configured_roles, roles_of
 from bosphorus.simulator.cluster.failures.outages import resolve_nodes
 from bosphorus.simulator.diagnostics.errors import ScenarioError
 from bosphorus.simulator.diagnostics.notices import warn
-from bosphorus.simulator.scenario.build.adversary import configured_roles, roles_of
-from bosphorus.simulator.scenario.schema import WORKER_ROLES, Scenario
+from bosphorus.simulator.keys.schema import WORKER_ROLES, Scenario
 from bosphorus.simulator.training import RunInfo
-from bosphorus.simulator.training.run_info import nodes_with
+from bosphorus.simulator.training.basics.run_info import nodes_with
 
 
 def warn_of_stalls(scenario: Scenario, info: RunInfo) -> None:

@@ -11,6 +11,7 @@ import networkx as nx
 import numpy as np
 from pydantic import BaseModel
 
+from bosphorus.simulator.assembly.cluster import device_profile_of, links_between_machines
 from bosphorus.simulator.cluster.devices.link_rates import measured_tcp_latency
 from bosphorus.simulator.cluster.devices.presets import PCIE_PRESETS
 from bosphorus.simulator.cluster.networking.network import Network, find_machines
@@ -18,14 +19,13 @@ from bosphorus.simulator.cluster.selectors import nodes_named
 from bosphorus.simulator.collectives.pipelined import link_efficiencies
 from bosphorus.simulator.diagnostics.messages import Diagnostic, no_effect
 from bosphorus.simulator.diagnostics.notices import warn
+from bosphorus.simulator.keys.schema import Cluster, Link, Scenario
 from bosphorus.simulator.registry import CollectiveProperties
-from bosphorus.simulator.scenario.build.cluster import device_profile_of, links_between_machines
 from bosphorus.simulator.scenario.checks.warnings.gpu_network import gpu_network_warnings
-from bosphorus.simulator.scenario.schema import Cluster, Link, Scenario
 from bosphorus.simulator.signatures import Choice
 from bosphorus.simulator.training import Experiment, RunInfo
-from bosphorus.simulator.training.plans.deployment import Deployment
-from bosphorus.simulator.training.run_info import nodes_with
+from bosphorus.simulator.training.basics.gpus.deployment import Deployment
+from bosphorus.simulator.training.basics.run_info import nodes_with
 from bosphorus.simulator.units import Seconds, parse_quantity
 from bosphorus.topologies.boxes import PCIE_EFFICIENCY, RDMA_LATENCY
 
@@ -67,7 +67,7 @@ def _missing_overlap(deployment: Deployment) -> Iterator[str]:
 
     A smaller difference also counts if it lets ZeRO 3 win, which sends more bytes.
     """
-    from bosphorus.simulator.training.plans.data_overlap import has_ideal_overlap
+    from bosphorus.simulator.training.basics.gpus.data_overlap import has_ideal_overlap
     from bosphorus.simulator.training.plans.search import lower_bound
 
     plan = deployment.plan

@@ -5,6 +5,9 @@ from __future__ import annotations
 from collections.abc import Iterator, Sequence
 from math import isfinite
 
+from bosphorus.simulator.assembly.predictions import memory_requirements
+from bosphorus.simulator.assembly.setup import LearningSetup, RunSetup
+from bosphorus.simulator.assembly.speeds import presets_of_decoder
 from bosphorus.simulator.cluster.devices.presets import DEFAULT_STACK, depends_on_stack
 from bosphorus.simulator.compression import Compressor, Factors, compose_stages, is_sparse
 from bosphorus.simulator.compression.coded import Code
@@ -12,16 +15,13 @@ from bosphorus.simulator.compression.masks import SharedMask
 from bosphorus.simulator.compression.shaped import ShapedCode
 from bosphorus.simulator.diagnostics.messages import Diagnostic
 from bosphorus.simulator.diagnostics.notices import warn
+from bosphorus.simulator.keys.schema import Learning, Scenario
 from bosphorus.simulator.learning.models.gradient_cost import PASSES_PER_GRADIENT
 from bosphorus.simulator.learning.torch_backend.detection import is_torch_model
-from bosphorus.simulator.scenario.build.predictions import memory_requirements
-from bosphorus.simulator.scenario.build.setup import LearningSetup, RunSetup
-from bosphorus.simulator.scenario.build.speeds import presets_of_decoder
-from bosphorus.simulator.scenario.schema import Learning, Scenario
 from bosphorus.simulator.signatures import Choice
 from bosphorus.simulator.training import RunInfo
-from bosphorus.simulator.training.footprint.scale import HUGE_DIMENSION
-from bosphorus.simulator.training.options import MAX_LOCAL_STEPS, Settings
+from bosphorus.simulator.training.basics.footprint.scale import HUGE_DIMENSION
+from bosphorus.simulator.training.basics.options import MAX_LOCAL_STEPS, Settings
 
 LOW_RANK_GAP = 10.0
 """Factor between the proxy's and the large model's compression ratios that is worth a warning."""

@@ -7,15 +7,15 @@ from dataclasses import replace
 from math import ceil
 from numbers import Real
 
+from bosphorus.simulator.assembly.predictions import closed_forms
 from bosphorus.simulator.cluster.failures.round_events import AfterRounds
 from bosphorus.simulator.collectives.other_job import ring_flows
 from bosphorus.simulator.diagnostics.errors import AlgorithmError, as_sentence
 from bosphorus.simulator.diagnostics.notices import warn
+from bosphorus.simulator.keys.schema import Scenario
 from bosphorus.simulator.registry.message_load import MessageLoad
-from bosphorus.simulator.scenario.build.predictions import closed_forms
 from bosphorus.simulator.scenario.checks.errors.lower_bounds import least_seconds
 from bosphorus.simulator.scenario.checks.warnings.traffic import compute_seconds, typical_traffic
-from bosphorus.simulator.scenario.schema import Scenario
 from bosphorus.simulator.training import RunInfo
 
 LONG_RUN = 300.0  # CPU seconds

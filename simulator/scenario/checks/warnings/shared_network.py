@@ -7,8 +7,8 @@ from bosphorus.simulator.cluster.networking.network import Network
 from bosphorus.simulator.collectives.other_job import ring_flows
 from bosphorus.simulator.diagnostics.messages import no_effect
 from bosphorus.simulator.diagnostics.notices import warn
+from bosphorus.simulator.keys.schema import Scenario
 from bosphorus.simulator.scenario.checks.warnings.hardware import selected_collectives
-from bosphorus.simulator.scenario.schema import Scenario
 
 
 def warn_of_separate_jobs(scenario: Scenario, cluster: Cluster) -> None:

@@ -2,16 +2,12 @@
 
 from __future__ import annotations
 
+from bosphorus.simulator.assembly.adversary import configured_roles
+from bosphorus.simulator.assembly.default_f import clients_sampled, likely_bound, sampler_bound
 from bosphorus.simulator.diagnostics.notices import warn
+from bosphorus.simulator.keys.schema import Scenario
 from bosphorus.simulator.robust.aggregation.advice import advise_f, advise_inner_rule
 from bosphorus.simulator.robust.aggregation.application import tolerance, weakest_rule
-from bosphorus.simulator.scenario.build.adversary import configured_roles
-from bosphorus.simulator.scenario.build.default_f import (
-    clients_sampled,
-    likely_bound,
-    sampler_bound,
-)
-from bosphorus.simulator.scenario.schema import Scenario
 from bosphorus.simulator.signatures import Choice
 from bosphorus.simulator.training import RunInfo
 

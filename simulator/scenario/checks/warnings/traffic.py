@@ -9,18 +9,21 @@ from typing import Any
 import numpy as np
 
 from bosphorus.simulator.diagnostics.errors import AlgorithmError
+from bosphorus.simulator.keys.schema import Scenario
 from bosphorus.simulator.learning.arrays import Integers
 from bosphorus.simulator.registry import CollectiveProperties
-from bosphorus.simulator.scenario.schema import Scenario
 from bosphorus.simulator.signatures import Choice
 from bosphorus.simulator.training import RunInfo
-from bosphorus.simulator.training.footprint.scale import ELEMENT
-from bosphorus.simulator.training.machines.grouping import gpus_by_node
-from bosphorus.simulator.training.prediction.collective_plan import Collective
-from bosphorus.simulator.training.prediction.exchange_load import scatter_traffic, scatters_packets
-from bosphorus.simulator.training.prediction.sizes import sizes_of
-from bosphorus.simulator.training.prediction.tcp_time import Traffic
-from bosphorus.simulator.training.run_info import nodes_with
+from bosphorus.simulator.training.basics.footprint.scale import ELEMENT
+from bosphorus.simulator.training.basics.gpus.grouping import gpus_by_node
+from bosphorus.simulator.training.basics.prediction.collective_plan import Collective
+from bosphorus.simulator.training.basics.prediction.exchange_load import (
+    scatter_traffic,
+    scatters_packets,
+)
+from bosphorus.simulator.training.basics.prediction.sizes import sizes_of
+from bosphorus.simulator.training.basics.prediction.tcp_time import Traffic
+from bosphorus.simulator.training.basics.run_info import nodes_with
 
 MAX_SAMPLED_PAIRS = 256  # of neighboring workers
 LATE_STEP = 10**6  # after the warmup of any compressor

@@ -7,7 +7,7 @@ from pathlib import Path
 from typing import Any, NamedTuple
 
 from bosphorus.simulator.diagnostics.errors import BosphorusError
-from bosphorus.simulator.scenario.document import parse, read_text
+from bosphorus.simulator.keys.document import parse, read_text
 from bosphorus.simulator.shipped import locate_scenario
 
 Place = tuple[str | int, ...]

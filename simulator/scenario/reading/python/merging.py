@@ -9,7 +9,7 @@ from __future__ import annotations
 from dataclasses import replace
 from typing import Any, Self
 
-from bosphorus.simulator.scenario.document import Node
+from bosphorus.simulator.keys.document import Node
 
 
 class ReplacingName(str):

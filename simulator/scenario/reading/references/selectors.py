@@ -13,9 +13,9 @@ from bosphorus.simulator.diagnostics.notices import preview, warn
 from bosphorus.simulator.files.header_units import with_unit
 from bosphorus.simulator.files.names import column_key, name_key
 from bosphorus.simulator.files.table import Table
-from bosphorus.simulator.scenario.document import parse
+from bosphorus.simulator.keys.document import parse
+from bosphorus.simulator.keys.spelling import split_key, standard_key
 from bosphorus.simulator.scenario.spec import RunSpec
-from bosphorus.simulator.scenario.spelling import split_key, standard_key
 
 _ANNOTATIONS: Final = ('seed', 'run', 'source', 'note')
 _SAVED_INDEX: Final = re.compile(r'|Unnamed: \d+|index')

@@ -12,15 +12,15 @@ from dataclasses import replace
 from math import isfinite
 from typing import Any, Final
 
+from bosphorus.simulator.assembly.inputs import SHAPE, resolve_paths
 from bosphorus.simulator.diagnostics.errors import DataError, ScenarioError
 from bosphorus.simulator.diagnostics.notices import collect_warnings, plural, warn
 from bosphorus.simulator.files.header_units import UNIT_IN_HEADER, with_unit
 from bosphorus.simulator.files.names import column_key
 from bosphorus.simulator.files.numbers import is_missing
 from bosphorus.simulator.files.table import Table, read_table
+from bosphorus.simulator.keys.document import Node
 from bosphorus.simulator.results.measures import is_measure, measure_of, standard_name
-from bosphorus.simulator.scenario.document import Node
-from bosphorus.simulator.scenario.inputs import SHAPE, resolve_paths
 from bosphorus.simulator.scenario.reading.comparison import compared_metric, lacking, problem_at
 from bosphorus.simulator.scenario.reading.references.selectors import Selector, find_selectors
 from bosphorus.simulator.scenario.spec import RunSpec

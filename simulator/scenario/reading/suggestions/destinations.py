@@ -12,9 +12,9 @@ from collections.abc import Iterator
 from fnmatch import fnmatchcase
 from typing import NamedTuple
 
-from bosphorus.simulator.scenario.document import Node
+from bosphorus.simulator.keys.document import Node
+from bosphorus.simulator.keys.spelling import shape_at
 from bosphorus.simulator.scenario.reading.suggestions.outer_options import trains_locally
-from bosphorus.simulator.scenario.spelling import shape_at
 from bosphorus.simulator.signatures.hints import abbreviation, synonym
 
 KeyPath = tuple[str, ...]
@@ -94,7 +94,7 @@ def destinations(tree: Node, parent: KeyPath, key: str) -> list[KeyPath]:
 
     Examples
     --------
-    >>> from bosphorus.simulator.scenario.document import parse
+    >>> from bosphorus.simulator.keys.document import parse
     >>> tree = parse('{training: fedavg, learning: {optimizer: adam}}')
     >>> destinations(tree, ('training', 'fedavg'), 'client_lr')
     [('learning', 'optimizer', 'adam', 'lr')]

@@ -10,9 +10,10 @@ from collections.abc import Callable, Sequence
 from typing import Any, NamedTuple
 
 from bosphorus.simulator.diagnostics.messages import Diagnostic
+from bosphorus.simulator.keys.document import Node, Place
+from bosphorus.simulator.keys.spelling import shape_at, standard_key
 from bosphorus.simulator.registry import CATALOGUES
 from bosphorus.simulator.registry.places import key_of
-from bosphorus.simulator.scenario.document import Node, Place
 from bosphorus.simulator.scenario.reading.suggestions.related import (
     key_listing,
     name_listing,
@@ -30,7 +31,6 @@ from bosphorus.simulator.scenario.reading.suggestions.repairs import (
 )
 from bosphorus.simulator.scenario.reading.suggestions.rewrites import Rewrite, as_yaml
 from bosphorus.simulator.scenario.reading.suggestions.slots import category_of
-from bosphorus.simulator.scenario.spelling import shape_at, standard_key
 from bosphorus.simulator.signatures import Catalogue, Violation, format_path
 from bosphorus.simulator.signatures.describe import example, flow
 from bosphorus.simulator.signatures.hints import question

@@ -5,9 +5,9 @@ from __future__ import annotations
 from collections.abc import Collection, Iterator
 from typing import Any
 
-from bosphorus.simulator.scenario.document import Place
+from bosphorus.simulator.keys.document import Place
+from bosphorus.simulator.keys.spelling import shape_at
 from bosphorus.simulator.scenario.reading.suggestions.slots import category_of, slots_of, words
-from bosphorus.simulator.scenario.spelling import shape_at
 from bosphorus.simulator.signatures import Catalogue, format_path
 from bosphorus.simulator.signatures.hints import mentions, synonym, valid
 

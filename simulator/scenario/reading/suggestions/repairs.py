@@ -6,8 +6,9 @@ from collections.abc import Collection, Iterator, Sequence
 from dataclasses import replace
 from typing import Any, NamedTuple
 
+from bosphorus.simulator.keys.document import Mark, Node, Place, node_of, parse
+from bosphorus.simulator.keys.spelling import scenario_shape, shape_at, standardize_names
 from bosphorus.simulator.registry import PROFILES
-from bosphorus.simulator.scenario.document import Mark, Node, Place, node_of, parse
 from bosphorus.simulator.scenario.reading.merge import merge, nest_node
 from bosphorus.simulator.scenario.reading.suggestions.destinations import (
     SECTION_SYNONYMS,
@@ -25,7 +26,6 @@ from bosphorus.simulator.scenario.reading.suggestions.rewrites import (
     key_rewrites,
 )
 from bosphorus.simulator.scenario.reading.suggestions.slots import words
-from bosphorus.simulator.scenario.spelling import scenario_shape, shape_at, standardize_names
 from bosphorus.simulator.signatures import Catalogue, Violation
 from bosphorus.simulator.signatures.hints import synonym
 

@@ -13,8 +13,9 @@ from typing import Any, NamedTuple
 
 from pydantic import TypeAdapter
 
+from bosphorus.simulator.keys.document import Node, Place, node_of, parse
+from bosphorus.simulator.keys.spelling import shape_at, split_key, with_aliases
 from bosphorus.simulator.registry import CATALOGUES
-from bosphorus.simulator.scenario.document import Node, Place, node_of, parse
 from bosphorus.simulator.scenario.reading.list_items import (
     child_or_default,
     item_name,
@@ -23,7 +24,6 @@ from bosphorus.simulator.scenario.reading.list_items import (
 )
 from bosphorus.simulator.scenario.reading.merge import merge, nest_node
 from bosphorus.simulator.scenario.reading.suggestions.slots import Slot, slots_of, words
-from bosphorus.simulator.scenario.spelling import shape_at, split_key, with_aliases
 from bosphorus.simulator.signatures import Choice, Shape
 from bosphorus.simulator.signatures.synonyms import NAME_SYNONYMS
 

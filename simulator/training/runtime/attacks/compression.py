@@ -9,7 +9,7 @@ from bosphorus.simulator.compression import Form
 from bosphorus.simulator.device_arrays import takes_device_arrays
 from bosphorus.simulator.diagnostics.notices import warn
 from bosphorus.simulator.learning.arrays import Floats
-from bosphorus.simulator.training.journal.marks import pure, warning
+from bosphorus.simulator.training.basics.journal.marks import pure, warning
 
 OVERFLOWED = (
     'An attack vector overflowed in compression, and robust rules treat it as zeros. Reduce the '

@@ -4,8 +4,8 @@ from __future__ import annotations
 
 from collections.abc import Hashable
 
-from bosphorus.simulator.training.runtime.lazy.kinds import ROUNDING
-from bosphorus.simulator.training.runtime.lazy.vectors import Vector
+from bosphorus.simulator.training.lazy.kinds import ROUNDING
+from bosphorus.simulator.training.lazy.vectors import Vector
 
 
 class Directions:

@@ -6,9 +6,9 @@ from collections import defaultdict, deque
 from collections.abc import Iterable, Mapping, Sequence
 from typing import Any, NamedTuple, TypeAlias
 
+from bosphorus.simulator.training.lazy.vectors import Vector
+from bosphorus.simulator.training.nodes.state import NodeState
 from bosphorus.simulator.training.runtime.combine.input_log import Intake, Source
-from bosphorus.simulator.training.runtime.execution.state import NodeState
-from bosphorus.simulator.training.runtime.lazy.vectors import Vector
 from bosphorus.simulator.training.runtime.messaging.neighbors import Neighbors
 
 REMEMBERED_ROUNDS = 3  # per node

@@ -40,11 +40,11 @@ import numpy as np
 from bosphorus.simulator.diagnostics.notices import warn
 from bosphorus.simulator.learning.arrays import Floats
 from bosphorus.simulator.robust.attacks.conversion import CHANGES, Conversion, Frame
-from bosphorus.simulator.training.adversary import Attackers
+from bosphorus.simulator.training.basics.adversary import Attackers
+from bosphorus.simulator.training.lazy.vectors import MIN_DECAYED_WEIGHT, Vector
+from bosphorus.simulator.training.nodes.state import NodeState
+from bosphorus.simulator.training.nodes.update_starts import UpdateStarts
 from bosphorus.simulator.training.runtime.combine.rule_inputs import matching_part
-from bosphorus.simulator.training.runtime.execution.state import NodeState
-from bosphorus.simulator.training.runtime.execution.update_starts import UpdateStarts
-from bosphorus.simulator.training.runtime.lazy.vectors import MIN_DECAYED_WEIGHT, Vector
 
 NO_REFERENCE = (
     'The attack got whole models instead of updates, because the model from which their update '

@@ -5,10 +5,10 @@ from __future__ import annotations
 from collections.abc import Mapping, Sequence
 from math import isclose
 
+from bosphorus.simulator.training.lazy.vectors import UNBOUND, Vector, mean
+from bosphorus.simulator.training.nodes.state import NodeState
 from bosphorus.simulator.training.runtime.attacks.observed import Key, Observed, Slot
 from bosphorus.simulator.training.runtime.attacks.references import SHARE_TOLERANCE
-from bosphorus.simulator.training.runtime.execution.state import NodeState
-from bosphorus.simulator.training.runtime.lazy.vectors import UNBOUND, Vector, mean
 
 
 class StandIns:

@@ -9,8 +9,11 @@ import numpy as np
 
 from bosphorus.simulator.learning.arrays import Floats
 from bosphorus.simulator.signatures import Choice
-from bosphorus.simulator.training.adversary import Attackers
-from bosphorus.simulator.training.journal.state import State
+from bosphorus.simulator.training.basics.adversary import Attackers
+from bosphorus.simulator.training.basics.journal.state import State
+from bosphorus.simulator.training.lazy.vectors import Vector
+from bosphorus.simulator.training.nodes.messages import Message, message_payload
+from bosphorus.simulator.training.nodes.state import NodeState
 from bosphorus.simulator.training.runtime.attacks.observed import Key, Observed, Slot, Vectors
 from bosphorus.simulator.training.runtime.attacks.planned import read_messages
 from bosphorus.simulator.training.runtime.attacks.references import (
@@ -19,10 +22,7 @@ from bosphorus.simulator.training.runtime.attacks.references import (
 )
 from bosphorus.simulator.training.runtime.combine.aggregation import Aggregation
 from bosphorus.simulator.training.runtime.combine.input_log import Intake, Source, sources_of
-from bosphorus.simulator.training.runtime.execution.state import NodeState
-from bosphorus.simulator.training.runtime.lazy.vectors import Vector
 from bosphorus.simulator.training.runtime.messaging.containers import flattened
-from bosphorus.simulator.training.runtime.messaging.messages import Message, message_payload
 from bosphorus.simulator.training.runtime.messaging.neighbors import Neighbors
 
 

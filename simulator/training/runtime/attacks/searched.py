@@ -5,9 +5,9 @@ from __future__ import annotations
 from collections.abc import Sequence
 from typing import Any
 
-from bosphorus.simulator.training.runtime.execution.state import NodeState
-from bosphorus.simulator.training.runtime.lazy.vectors import DONE, Vector
-from bosphorus.simulator.training.runtime.messaging.messages import Message
+from bosphorus.simulator.training.lazy.vectors import DONE, Vector
+from bosphorus.simulator.training.nodes.messages import Message
+from bosphorus.simulator.training.nodes.state import NodeState
 
 
 class SearchCheck:

@@ -11,10 +11,10 @@ import numpy as np
 from bosphorus.simulator.robust.aggregation import unwrap_rules
 from bosphorus.simulator.robust.attacks.defaults import Defaults
 from bosphorus.simulator.signatures import Choice
-from bosphorus.simulator.training.adversary import Adversary, Attackers
-from bosphorus.simulator.training.journal.marks import Rows, Skippable
-from bosphorus.simulator.training.journal.state import State
-from bosphorus.simulator.training.runtime.lazy.rules import Rule, mixing_components
+from bosphorus.simulator.training.basics.adversary import Adversary, Attackers
+from bosphorus.simulator.training.basics.journal.marks import Rows, Skippable
+from bosphorus.simulator.training.basics.journal.state import State
+from bosphorus.simulator.training.runtime.combine.rules import Rule, mixing_components
 
 
 class AttackMark(Skippable):

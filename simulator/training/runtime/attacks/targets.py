@@ -5,12 +5,12 @@ from __future__ import annotations
 from collections.abc import Sequence
 
 from bosphorus.simulator.diagnostics.errors import ScenarioError
-from bosphorus.simulator.training.adversary import Attackers
+from bosphorus.simulator.training.basics.adversary import Attackers
+from bosphorus.simulator.training.lazy.vectors import Vector
+from bosphorus.simulator.training.nodes.messages import Message, message_payload
+from bosphorus.simulator.training.nodes.state import NodeState
 from bosphorus.simulator.training.runtime.attacks.observed import Key
-from bosphorus.simulator.training.runtime.execution.state import NodeState
-from bosphorus.simulator.training.runtime.lazy.vectors import Vector
 from bosphorus.simulator.training.runtime.messaging.containers import flattened
-from bosphorus.simulator.training.runtime.messaging.messages import Message, message_payload
 
 
 def sends_per_receiver(

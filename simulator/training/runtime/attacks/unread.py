@@ -4,7 +4,7 @@ Their programs run as usual, so simulated times and random streams are unchanged
 round, the training that nothing has read is discarded, with all that depends on it. Otherwise, an
 attacker's momentum or model would keep the vectors of every round alive. If a discarded vector is
 needed after all, the run restarts without skipping, as described in
-`bosphorus.simulator.training.usage`.
+`bosphorus.simulator.training.basics.usage`.
 """
 
 from __future__ import annotations
@@ -12,15 +12,15 @@ from __future__ import annotations
 from collections.abc import Sequence
 
 from bosphorus.simulator.learning.torch_backend.detection import is_torch_model
-from bosphorus.simulator.training.adversary import Attackers, gradient_factor
+from bosphorus.simulator.training.basics.adversary import Attackers, gradient_factor
+from bosphorus.simulator.training.basics.journal.marks import Skippable
+from bosphorus.simulator.training.basics.options import Settings
+from bosphorus.simulator.training.basics.usage import Usage
 from bosphorus.simulator.training.experiment import Experiment
-from bosphorus.simulator.training.journal.marks import Skippable
-from bosphorus.simulator.training.options import Settings
-from bosphorus.simulator.training.runtime.execution.state import Roster
-from bosphorus.simulator.training.runtime.lazy.graph import Graph
-from bosphorus.simulator.training.runtime.lazy.rules import mixing_components
-from bosphorus.simulator.training.runtime.lazy.vectors import Contribution, Vector, pending_results
-from bosphorus.simulator.training.usage import Usage
+from bosphorus.simulator.training.lazy.graph import Graph
+from bosphorus.simulator.training.lazy.vectors import Contribution, Vector, pending_results
+from bosphorus.simulator.training.nodes.state import Roster
+from bosphorus.simulator.training.runtime.combine.rules import mixing_components
 
 
 class UnreadTraining:

@@ -17,16 +17,16 @@ from bosphorus.simulator.diagnostics.messages import no_effect
 from bosphorus.simulator.diagnostics.notices import warn
 from bosphorus.simulator.learning.arrays import Floats
 from bosphorus.simulator.registry import ALL_REDUCES
-from bosphorus.simulator.training.exchange_rules import compresses_between_groups
-from bosphorus.simulator.training.journal.marks import pure
+from bosphorus.simulator.training.basics.exchange_rules import compresses_between_groups
+from bosphorus.simulator.training.basics.journal.marks import pure
+from bosphorus.simulator.training.lazy.vectors import Vector
+from bosphorus.simulator.training.nodes.state import NodeState
 from bosphorus.simulator.training.runtime.combine.exchanges import (
     Entry,
     Exchange,
     ExchangeContext,
     exchange_of,
 )
-from bosphorus.simulator.training.runtime.execution.state import NodeState
-from bosphorus.simulator.training.runtime.lazy.vectors import Vector
 
 
 @dataclass(eq=False)

@@ -7,12 +7,7 @@ from dataclasses import dataclass
 from typing import Any, Final
 
 from bosphorus.simulator.collectives.timed import Group
-from bosphorus.simulator.training.runtime.execution.work import (
-    Steps,
-    Work,
-    after_any,
-    finished_work,
-)
+from bosphorus.simulator.training.basics.work import Steps, Work, after_any, finished_work
 
 GLOO_THREADS: Final = 2
 """The gradient buckets that are all-reduced at once under `rendezvous`, as in PyTorch's gloo."""

@@ -12,16 +12,16 @@ from bosphorus.simulator.diagnostics.notices import warn
 from bosphorus.simulator.robust.aggregation import problems
 from bosphorus.simulator.signatures import Choice
 from bosphorus.simulator.signatures.calls import described_value
-from bosphorus.simulator.training.runtime.execution.state import NodeState
-from bosphorus.simulator.training.runtime.execution.work import Steps, Work
-from bosphorus.simulator.training.runtime.lazy.vectors import Vector
+from bosphorus.simulator.training.basics.work import Steps, Work
+from bosphorus.simulator.training.lazy.vectors import Vector
+from bosphorus.simulator.training.nodes.messages import Message
+from bosphorus.simulator.training.nodes.state import NodeState
 from bosphorus.simulator.training.runtime.messaging.containers import (
     SentDict,
     entry_name,
     flattened,
     holds_vectors,
 )
-from bosphorus.simulator.training.runtime.messaging.messages import Message
 
 
 def dictionary_name(message: Message, name: str | None) -> str | None:

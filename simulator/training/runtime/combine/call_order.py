@@ -15,8 +15,8 @@ from types import FrameType
 from typing import TypeAlias
 
 from bosphorus.simulator.diagnostics.notices import warn
-from bosphorus.simulator.training.runtime.execution.state import NodeState
-from bosphorus.simulator.training.runtime.lazy.vectors import Vector
+from bosphorus.simulator.training.lazy.vectors import Vector
+from bosphorus.simulator.training.nodes.state import NodeState
 
 Site: TypeAlias = tuple[Hashable, ...]  # the vector's kind, then each code object with its line
 

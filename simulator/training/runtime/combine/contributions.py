@@ -5,8 +5,8 @@ from __future__ import annotations
 from collections.abc import Sequence
 from itertools import chain
 
-from bosphorus.simulator.training.runtime.execution.state import NodeState
-from bosphorus.simulator.training.runtime.lazy.vectors import Contribution, Vector
+from bosphorus.simulator.training.lazy.vectors import Contribution, Vector
+from bosphorus.simulator.training.nodes.state import NodeState
 
 
 def record_use(

@@ -8,8 +8,8 @@ from numpy.typing import NDArray
 from bosphorus.simulator.collectives import Schedule, own_chunk_sizes
 from bosphorus.simulator.compression import Compressor, all_send_their_own
 from bosphorus.simulator.diagnostics.notices import warn
-from bosphorus.simulator.training.run_info import ELEMENT
-from bosphorus.simulator.training.runtime.lazy.vectors import Vector
+from bosphorus.simulator.training.basics.run_info import ELEMENT
+from bosphorus.simulator.training.lazy.vectors import Vector
 
 
 def transfer_sizes(schedule: Schedule, packets: NDArray[np.float64]) -> NDArray[np.float64]:

@@ -9,10 +9,10 @@ from typing import Any
 from bosphorus.simulator.collectives import Ranks, Schedule
 from bosphorus.simulator.collectives.timed import Call, Group
 from bosphorus.simulator.signatures import Choice
+from bosphorus.simulator.training.basics.prediction.collective_plan import Collective
+from bosphorus.simulator.training.basics.work import Work
 from bosphorus.simulator.training.experiment import Experiment
-from bosphorus.simulator.training.prediction.collective_plan import Collective
-from bosphorus.simulator.training.runtime.execution.state import NodeState
-from bosphorus.simulator.training.runtime.execution.work import Work
+from bosphorus.simulator.training.nodes.state import NodeState
 
 
 class Groups:

@@ -7,10 +7,10 @@ from collections.abc import Iterable, Sequence
 from typing import NamedTuple
 
 from bosphorus.simulator.signatures import Choice
-from bosphorus.simulator.training.runtime.execution.state import NodeState
-from bosphorus.simulator.training.runtime.lazy.graph import Graph
-from bosphorus.simulator.training.runtime.lazy.vectors import Vector
-from bosphorus.simulator.training.runtime.messaging.messages import Message
+from bosphorus.simulator.training.lazy.graph import Graph
+from bosphorus.simulator.training.lazy.vectors import Vector
+from bosphorus.simulator.training.nodes.messages import Message
+from bosphorus.simulator.training.nodes.state import NodeState
 
 
 class Source(NamedTuple):

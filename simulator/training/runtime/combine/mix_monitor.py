@@ -8,11 +8,11 @@ from collections.abc import Iterator, Sequence
 from bosphorus.simulator.diagnostics.messages import Diagnostic
 from bosphorus.simulator.diagnostics.notices import plural
 from bosphorus.simulator.signatures import Choice
-from bosphorus.simulator.training.gossip.capping import highest_f
-from bosphorus.simulator.training.gossip.mixing import can_mix
-from bosphorus.simulator.training.runtime.execution.state import NodeState
-from bosphorus.simulator.training.runtime.messaging.messages import Message
-from bosphorus.simulator.training.runtime.scoring.summary import Summary
+from bosphorus.simulator.training.basics.overlays.capping import highest_f
+from bosphorus.simulator.training.basics.overlays.mixing import can_mix
+from bosphorus.simulator.training.measurement.summary import Summary
+from bosphorus.simulator.training.nodes.messages import Message
+from bosphorus.simulator.training.nodes.state import NodeState
 
 MAX_SKIPS_IN_A_ROW = 20
 

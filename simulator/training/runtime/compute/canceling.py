@@ -6,8 +6,8 @@ from collections.abc import Sequence
 from typing import Any, NamedTuple
 
 from bosphorus.simulator.diagnostics.errors import AlgorithmError
-from bosphorus.simulator.training.runtime.execution.state import ModuleHistory, NodeState
-from bosphorus.simulator.training.runtime.lazy.vectors import Contribution
+from bosphorus.simulator.training.lazy.vectors import Contribution
+from bosphorus.simulator.training.nodes.state import ModuleHistory, NodeState
 
 MOMENTUM_KEYS = ('momentum', 'momentum factor')
 """The first parts of the keys under which `NodeState.outgoing` holds the worker momentum."""

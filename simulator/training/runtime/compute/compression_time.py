@@ -13,8 +13,8 @@ from math import isfinite
 
 from bosphorus.simulator.compression import Compressor, Factors
 from bosphorus.simulator.signatures import Choice
+from bosphorus.simulator.training.basics.options import Settings
 from bosphorus.simulator.training.experiment import Experiment
-from bosphorus.simulator.training.options import Settings
 from bosphorus.simulator.training.runtime.compute.costs import ComputeCosts
 
 

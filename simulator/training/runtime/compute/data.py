@@ -12,10 +12,10 @@ import numpy as np
 from bosphorus.simulator.diagnostics.errors import AlgorithmError
 from bosphorus.simulator.learning import Learning, Samples
 from bosphorus.simulator.learning.arrays import Floats
-from bosphorus.simulator.learning.batches import Batches, Indices
+from bosphorus.simulator.learning.samples.batches import Batches, Indices
 from bosphorus.simulator.seeds import Seeds
 from bosphorus.simulator.signatures.calls import described_value
-from bosphorus.simulator.training.runtime.execution.state import NodeState
+from bosphorus.simulator.training.nodes.state import NodeState
 
 Segment: TypeAlias = tuple[Indices, Floats | None]
 """Consecutive batches of equal size, shape (steps, B), and their random numbers."""

@@ -12,12 +12,12 @@ from weakref import WeakKeyDictionary
 
 from bosphorus.simulator.diagnostics.notices import warn
 from bosphorus.simulator.host.torch_internals import autograd_position_warning
-from bosphorus.simulator.learning.torch_backend.functions.arguments import ModelSlot, TensorSlot
+from bosphorus.simulator.learning.gradients.arguments import ModelSlot, TensorSlot
 from bosphorus.simulator.learning.torch_backend.functions.meter import CostRecord, Meter, Reading
-from bosphorus.simulator.training.journal.journal import Journal, observe
+from bosphorus.simulator.training.basics.journal.journal import Journal, observe
 
 if TYPE_CHECKING:
-    from bosphorus.simulator.learning.torch_backend.functions.arguments import UserFunction
+    from bosphorus.simulator.learning.gradients.arguments import UserFunction
     from bosphorus.simulator.learning.torch_backend.functions.standard_step import StandardStep
     from bosphorus.simulator.learning.torch_backend.model import TorchModel
 

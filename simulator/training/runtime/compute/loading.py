@@ -2,10 +2,10 @@
 
 from __future__ import annotations
 
+from bosphorus.simulator.training.basics.gpus.grouping import gpus_by_node
+from bosphorus.simulator.training.basics.work import Work, finished_work
 from bosphorus.simulator.training.experiment import Experiment
-from bosphorus.simulator.training.machines.grouping import gpus_by_node
-from bosphorus.simulator.training.runtime.execution.state import NodeState
-from bosphorus.simulator.training.runtime.execution.work import Work, finished_work
+from bosphorus.simulator.training.nodes.state import NodeState
 
 LOADING = 'data_loading'
 """The operation of a `wait` span that lasts from the request of a late batch to its arrival."""

@@ -13,17 +13,17 @@ from typing import TYPE_CHECKING, Any
 
 from bosphorus.simulator.diagnostics.notices import warn
 from bosphorus.simulator.learning import Optimizer
+from bosphorus.simulator.learning.gradients.requests import Turn
 from bosphorus.simulator.learning.optimizers.optimizer import Position, has_device_version
-from bosphorus.simulator.learning.requests import Turn
+from bosphorus.simulator.training.basics.journal.marks import Skippable
 from bosphorus.simulator.training.experiment import Experiment
-from bosphorus.simulator.training.journal.marks import Skippable
-from bosphorus.simulator.training.progress.monitors import Monitor
+from bosphorus.simulator.training.lazy.graph import Graph
+from bosphorus.simulator.training.lazy.optimizers import Stepped, has_state
+from bosphorus.simulator.training.lazy.vectors import Vector, joint_statistics
+from bosphorus.simulator.training.measurement.monitors import Monitor
+from bosphorus.simulator.training.nodes.state import ModuleHistory, NodeState
+from bosphorus.simulator.training.nodes.torch_optimizers import common_steps_per_epoch
 from bosphorus.simulator.training.runtime.compute.recounts import Recounts
-from bosphorus.simulator.training.runtime.compute.torch_optimizers import common_steps_per_epoch
-from bosphorus.simulator.training.runtime.execution.state import ModuleHistory, NodeState
-from bosphorus.simulator.training.runtime.lazy.graph import Graph
-from bosphorus.simulator.training.runtime.lazy.optimizers import Stepped, has_state
-from bosphorus.simulator.training.runtime.lazy.vectors import Vector, joint_statistics
 
 if TYPE_CHECKING:
     from bosphorus.simulator.learning.torch_backend.model import TorchModel

@@ -10,9 +10,9 @@ import numpy as np
 
 from bosphorus.simulator.identity.functions import closure_of, defaults_of
 from bosphorus.simulator.learning import Optimizer
-from bosphorus.simulator.training.runtime.execution.state import NodeState
-from bosphorus.simulator.training.runtime.lazy.vectors import Vector
-from bosphorus.simulator.training.runtime.scoring.summary import Summary
+from bosphorus.simulator.training.lazy.vectors import Vector
+from bosphorus.simulator.training.measurement.summary import Summary
+from bosphorus.simulator.training.nodes.state import NodeState
 
 MAX_OPTIMIZERS = 3  # per node; more suggests that a program recreates its optimizer in a loop
 MAX_DEPTH = 24  # of the comparison of two optimizers, whose closures may refer to themselves

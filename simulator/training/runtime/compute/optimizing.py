@@ -14,15 +14,15 @@ from bosphorus.simulator.learning import Optimizer
 from bosphorus.simulator.learning.arrays import Floats
 from bosphorus.simulator.learning.optimizers import State
 from bosphorus.simulator.signatures.calls import described_value
-from bosphorus.simulator.training.declaration.function_checks import UnsuitableLearningError
-from bosphorus.simulator.training.journal.marks import pure
-from bosphorus.simulator.training.runtime.lazy.optimizers import (
+from bosphorus.simulator.training.basics.function_checks import UnsuitableLearningError
+from bosphorus.simulator.training.basics.journal.marks import pure
+from bosphorus.simulator.training.lazy.optimizers import (
     Stepped,
     parameters_of,
     state_part,
     stepping,
 )
-from bosphorus.simulator.training.runtime.lazy.vectors import Vector, check_vector, operand
+from bosphorus.simulator.training.lazy.vectors import Vector, check_vector, operand
 
 _PROBE_LENGTH = 7  # no other part of a state is likely to have this shape
 

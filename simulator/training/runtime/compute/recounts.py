@@ -13,11 +13,11 @@ from typing import TYPE_CHECKING, Any, NamedTuple
 from bosphorus.simulator.diagnostics.notices import warn
 from bosphorus.simulator.learning import Learning
 from bosphorus.simulator.learning.arrays import Floats
-from bosphorus.simulator.learning.batches import Indices
+from bosphorus.simulator.learning.samples.batches import Indices
 from bosphorus.simulator.learning.torch_backend.functions.meter import CostRecord, Meter
-from bosphorus.simulator.training.journal.journal import Journal, observe
-from bosphorus.simulator.training.runtime.execution.state import NodeState
-from bosphorus.simulator.training.runtime.lazy.vectors import Contribution
+from bosphorus.simulator.training.basics.journal.journal import Journal, observe
+from bosphorus.simulator.training.lazy.vectors import Contribution
+from bosphorus.simulator.training.nodes.state import NodeState
 
 if TYPE_CHECKING:
     from bosphorus.simulator.learning.torch_backend.functions.standard_step import StandardStep

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from bosphorus.simulator.cluster.cluster import Cluster
-from bosphorus.simulator.training.runtime.execution.work import Work
+from bosphorus.simulator.training.basics.work import Work
 
 
 class SideStream:

@@ -11,10 +11,10 @@ from functools import partial
 from bosphorus.simulator.device_arrays import takes_device_arrays
 from bosphorus.simulator.learning.arrays import Floats
 from bosphorus.simulator.signatures import Choice
-from bosphorus.simulator.training.journal.marks import pure
-from bosphorus.simulator.training.options import Settings
-from bosphorus.simulator.training.runtime.lazy.graph import Graph
-from bosphorus.simulator.training.runtime.lazy.vectors import Vector
+from bosphorus.simulator.training.basics.journal.marks import pure
+from bosphorus.simulator.training.basics.options import Settings
+from bosphorus.simulator.training.lazy.graph import Graph
+from bosphorus.simulator.training.lazy.vectors import Vector
 
 
 class EarlyWeightDecay:

@@ -6,13 +6,13 @@ from collections import defaultdict
 from collections.abc import Sequence
 
 from bosphorus.simulator.learning import freeze_array
+from bosphorus.simulator.training.basics.options import Settings
+from bosphorus.simulator.training.basics.usage import Usage
 from bosphorus.simulator.training.experiment import Experiment
-from bosphorus.simulator.training.options import Settings
+from bosphorus.simulator.training.lazy.graph import Graph
+from bosphorus.simulator.training.lazy.vectors import Vector, cut
+from bosphorus.simulator.training.nodes.state import Nodes, NodeState, Roster
 from bosphorus.simulator.training.runtime.execution.programs import Programs
-from bosphorus.simulator.training.runtime.execution.state import Nodes, NodeState, Roster
-from bosphorus.simulator.training.runtime.lazy.graph import Graph
-from bosphorus.simulator.training.runtime.lazy.vectors import Vector, cut
-from bosphorus.simulator.training.usage import Usage
 
 
 def create_roster(

@@ -5,9 +5,9 @@ from __future__ import annotations
 from collections.abc import Sequence
 
 from bosphorus.simulator.diagnostics.errors import StalledError
-from bosphorus.simulator.training.progress.monitors import Monitor
-from bosphorus.simulator.training.progress.scoreboard import Scoreboard
-from bosphorus.simulator.training.runtime.lazy.vectors import Contribution
+from bosphorus.simulator.training.lazy.vectors import Contribution
+from bosphorus.simulator.training.measurement.monitors import Monitor
+from bosphorus.simulator.training.measurement.progress.scoreboard import Scoreboard
 
 MAX_EMPTY_ROUNDS = 500
 

@@ -8,8 +8,8 @@ from typing import Any
 import numpy as np
 
 from bosphorus.simulator.diagnostics.notices import warn
-from bosphorus.simulator.training.footprint.scale import Scale
-from bosphorus.simulator.training.runtime.lazy.vectors import Vector
+from bosphorus.simulator.training.basics.footprint.scale import Scale
+from bosphorus.simulator.training.lazy.vectors import Vector
 
 
 def array_bytes(name: str, content: Mapping[str, Any], parameters: int, scale: Scale) -> float:

@@ -4,8 +4,8 @@ from __future__ import annotations
 
 from typing import Any
 
-from bosphorus.simulator.training.runtime.execution.state import NodeState
-from bosphorus.simulator.training.runtime.messaging.messages import Message
+from bosphorus.simulator.training.nodes.messages import Message
+from bosphorus.simulator.training.nodes.state import NodeState
 
 
 class Arrivals:

@@ -7,8 +7,8 @@ from typing import NamedTuple
 
 from bosphorus.simulator.cluster.networking.transport import Envelope
 from bosphorus.simulator.diagnostics.errors import StalledError
-from bosphorus.simulator.training.diagnosis.counters import Counters
-from bosphorus.simulator.training.progress.scoreboard import Scoreboard
+from bosphorus.simulator.training.measurement.counters import Counters
+from bosphorus.simulator.training.measurement.progress.scoreboard import Scoreboard
 
 # Both count the late replies of one node in one round, while no reply of the run comes in time.
 NOTABLE_LATE_REPLIES = 10

@@ -14,20 +14,9 @@ import numpy as np
 
 from bosphorus.simulator.diagnostics.errors import AlgorithmError
 from bosphorus.simulator.signatures.calls import described_value
-from bosphorus.simulator.training.runtime.execution.state import NodeState
-from bosphorus.simulator.training.runtime.lazy.origins import (
-    NO_PACKETS,
-    PUBLIC,
-    Origin,
-    PacketStream,
-    Span,
-)
-from bosphorus.simulator.training.runtime.lazy.vectors import (
-    Vector,
-    check_vector,
-    reject_work,
-    unchanged,
-)
+from bosphorus.simulator.training.lazy.origins import NO_PACKETS, PUBLIC, Origin, PacketStream, Span
+from bosphorus.simulator.training.lazy.vectors import Vector, check_vector, reject_work, unchanged
+from bosphorus.simulator.training.nodes.state import NodeState
 
 
 class Marker(NamedTuple):

@@ -10,21 +10,25 @@ import numpy as np
 
 from bosphorus.simulator.registry import OVERLAYS
 from bosphorus.simulator.signatures import Choice
-from bosphorus.simulator.training.experiment import Experiment
-from bosphorus.simulator.training.gossip.capping import (
+from bosphorus.simulator.training.basics.options import Settings
+from bosphorus.simulator.training.basics.overlays.capping import (
     cap_f,
     highest_f,
     honest_degrees,
     suits_any_peer,
 )
-from bosphorus.simulator.training.gossip.edge_weights import warn_of_edge_weights
-from bosphorus.simulator.training.gossip.mixing import uses_weights
-from bosphorus.simulator.training.gossip.neighbors import Neighborhood, first_round, neighborhood
-from bosphorus.simulator.training.gossip.weight_checks import PeriodCheck
-from bosphorus.simulator.training.options import Settings
-from bosphorus.simulator.training.run_info import RunInfo
-from bosphorus.simulator.training.runtime.execution.state import NodeState
-from bosphorus.simulator.training.usage import Usage
+from bosphorus.simulator.training.basics.overlays.edge_weights import warn_of_edge_weights
+from bosphorus.simulator.training.basics.overlays.mixing import uses_weights
+from bosphorus.simulator.training.basics.overlays.neighbors import (
+    Neighborhood,
+    first_round,
+    neighborhood,
+)
+from bosphorus.simulator.training.basics.overlays.weight_checks import PeriodCheck
+from bosphorus.simulator.training.basics.run_info import RunInfo
+from bosphorus.simulator.training.basics.usage import Usage
+from bosphorus.simulator.training.experiment import Experiment
+from bosphorus.simulator.training.nodes.state import NodeState
 from bosphorus.topologies.numbering import PEER_NAMES
 
 MAX_PRECOMPUTED_ROUTES = 20_000

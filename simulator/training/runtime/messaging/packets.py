@@ -13,21 +13,21 @@ from bosphorus.simulator.compression.feedback import scale_residual
 from bosphorus.simulator.compression.masks import SharedMask
 from bosphorus.simulator.device_arrays import takes_device_arrays
 from bosphorus.simulator.diagnostics.notices import warn
+from bosphorus.simulator.training.basics.journal.journal import observe
+from bosphorus.simulator.training.basics.journal.marks import pure
+from bosphorus.simulator.training.basics.usage import Usage
 from bosphorus.simulator.training.experiment import Experiment
-from bosphorus.simulator.training.journal.journal import observe
-from bosphorus.simulator.training.journal.marks import pure
+from bosphorus.simulator.training.lazy.graph import Graph
+from bosphorus.simulator.training.lazy.training import EMPTY
+from bosphorus.simulator.training.lazy.vectors import DONE, UNBOUND, Vector
+from bosphorus.simulator.training.nodes.state import NodeState
 from bosphorus.simulator.training.runtime.attacks.compression import saturate, warn_if_overflowed
-from bosphorus.simulator.training.runtime.execution.state import NodeState
-from bosphorus.simulator.training.runtime.lazy.graph import Graph
-from bosphorus.simulator.training.runtime.lazy.training import EMPTY
-from bosphorus.simulator.training.runtime.lazy.vectors import DONE, UNBOUND, Vector
 from bosphorus.simulator.training.runtime.messaging.compressions import (
     OPTION,
     Compression,
     Compressions,
     Packed,
 )
-from bosphorus.simulator.training.usage import Usage
 
 
 class Place(NamedTuple):

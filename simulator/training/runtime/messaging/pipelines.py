@@ -9,7 +9,7 @@ from typing import NamedTuple
 import networkx as nx
 
 from bosphorus.simulator.cluster.networking.transport import Envelope, Transport
-from bosphorus.simulator.training.machines.grouping import gpus_by_node
+from bosphorus.simulator.training.basics.gpus.grouping import gpus_by_node
 
 
 class Flow(NamedTuple):

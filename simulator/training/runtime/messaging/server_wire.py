@@ -15,13 +15,13 @@ from math import inf
 from typing import Any
 
 from bosphorus.simulator.cluster.networking.transport import Envelope
+from bosphorus.simulator.training.basics.options import Settings
 from bosphorus.simulator.training.experiment import Experiment
-from bosphorus.simulator.training.options import Settings
-from bosphorus.simulator.training.runtime.execution.state import NodeState, Roster
-from bosphorus.simulator.training.runtime.lazy.vectors import Vector
+from bosphorus.simulator.training.lazy.vectors import Vector
+from bosphorus.simulator.training.nodes.messages import Message, Sent
+from bosphorus.simulator.training.nodes.state import NodeState, Roster
 from bosphorus.simulator.training.runtime.messaging.channel import Channel
 from bosphorus.simulator.training.runtime.messaging.inbox import Inbox
-from bosphorus.simulator.training.runtime.messaging.messages import Message, Sent
 from bosphorus.simulator.training.runtime.messaging.pipelines import (
     Flow,
     Pipeline,

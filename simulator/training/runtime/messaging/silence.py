@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Callable, Iterable
 
+from bosphorus.simulator.training.nodes.messages import Message
 from bosphorus.simulator.training.runtime.messaging.detector import (
     MAX_FALSE_SUSPICION,
     MAX_PROBES,
@@ -11,7 +12,6 @@ from bosphorus.simulator.training.runtime.messaging.detector import (
     answer_time,
 )
 from bosphorus.simulator.training.runtime.messaging.inbox import Inbox
-from bosphorus.simulator.training.runtime.messaging.messages import Message
 
 MIN_RECHECK = 1e-6  # seconds; without latency, an answer is due at once
 

@@ -9,9 +9,9 @@ from typing import Any
 import numpy as np
 
 from bosphorus.simulator.diagnostics.messages import Diagnostic
-from bosphorus.simulator.training.runtime.execution.work import NUMBERS
-from bosphorus.simulator.training.runtime.lazy.vectors import Vector
-from bosphorus.simulator.training.runtime.messaging.messages import Content
+from bosphorus.simulator.training.basics.work import NUMBERS
+from bosphorus.simulator.training.lazy.vectors import Vector
+from bosphorus.simulator.training.nodes.messages import Content
 
 
 class SizeFields:

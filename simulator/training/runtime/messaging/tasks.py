@@ -8,17 +8,12 @@ from functools import partial
 from typing import Any
 
 from bosphorus.simulator.cluster.cluster import Cluster
-from bosphorus.simulator.training.runtime.execution.state import NodeState, Roster
-from bosphorus.simulator.training.runtime.execution.work import Work, finished_work
-from bosphorus.simulator.training.runtime.messaging.messages import (
-    NO_METADATA,
-    Content,
-    Message,
-    Sent,
-)
+from bosphorus.simulator.training.basics.work import Work, finished_work
+from bosphorus.simulator.training.measurement.updates.task_log import TaskLog, TaskRecord
+from bosphorus.simulator.training.nodes.messages import NO_METADATA, Content, Message, Sent
+from bosphorus.simulator.training.nodes.state import NodeState, Roster
 from bosphorus.simulator.training.runtime.messaging.sender import Sender, as_ids
 from bosphorus.simulator.training.runtime.messaging.wire import Wire
-from bosphorus.simulator.training.runtime.scoring.task_log import TaskLog, TaskRecord
 
 
 class Task:

@@ -8,8 +8,8 @@ from functools import cached_property
 from typing import Any
 
 from bosphorus.simulator.diagnostics.messages import Diagnostic
+from bosphorus.simulator.training.basics.run_info import RunInfo
 from bosphorus.simulator.training.experiment import Experiment
-from bosphorus.simulator.training.run_info import RunInfo
 
 MAX_CONTROL_BYTES = 64  # a hash or a few numbers, which do not grow with the model
 

@@ -7,10 +7,10 @@ from operator import attrgetter
 from typing import Any
 
 from bosphorus.simulator.diagnostics.errors import StalledError
+from bosphorus.simulator.training.basics.options import Settings
 from bosphorus.simulator.training.experiment import Experiment
-from bosphorus.simulator.training.options import Settings
+from bosphorus.simulator.training.nodes.state import NodeState, Roster
 from bosphorus.simulator.training.runtime.execution.lifecycle import Lifecycle
-from bosphorus.simulator.training.runtime.execution.state import NodeState, Roster
 from bosphorus.simulator.training.runtime.recovery.snapshot import Snapshot
 
 

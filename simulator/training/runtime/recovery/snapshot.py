@@ -9,10 +9,10 @@ from typing import Any, NamedTuple
 import numpy as np
 
 from bosphorus.simulator.device_arrays import DeviceArray
-from bosphorus.simulator.training.journal.journal import observe
-from bosphorus.simulator.training.runtime.execution.state import ModuleHistory, NodeState
-from bosphorus.simulator.training.runtime.lazy.optimizers import Stepped
-from bosphorus.simulator.training.runtime.lazy.vectors import Vector
+from bosphorus.simulator.training.basics.journal.journal import observe
+from bosphorus.simulator.training.lazy.optimizers import Stepped
+from bosphorus.simulator.training.lazy.vectors import Vector
+from bosphorus.simulator.training.nodes.state import ModuleHistory, NodeState
 
 
 class Snapshot(NamedTuple):

@@ -7,8 +7,8 @@ from typing import Any
 
 from bosphorus.simulator.diagnostics.notices import warn
 from bosphorus.simulator.training.experiment import Experiment
+from bosphorus.simulator.training.nodes.state import NodeState, Roster
 from bosphorus.simulator.training.runtime.execution.lifecycle import Lifecycle
-from bosphorus.simulator.training.runtime.execution.state import NodeState, Roster
 from bosphorus.simulator.training.runtime.messaging.wire import Wire
 from bosphorus.simulator.training.runtime.recovery.redelivery import Redelivery
 from bosphorus.simulator.training.runtime.recovery.snapshot import Snapshot

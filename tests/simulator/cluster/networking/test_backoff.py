@@ -4,15 +4,15 @@ import networkx as nx
 import numpy as np
 import pytest
 
+from bosphorus.simulator.assembly.experiment import build_cluster
+from bosphorus.simulator.assembly.setup import build_setup
 from bosphorus.simulator.cluster.engine.fabric import Fabric
 from bosphorus.simulator.cluster.failures.outages import Outage, act
 from bosphorus.simulator.cluster.networking.network import Network
 from bosphorus.simulator.cluster.networking.transport import Transport
+from bosphorus.simulator.keys.schema import Scenario
 from bosphorus.simulator.recording import Recorder
 from bosphorus.simulator.recording.options import NOTHING
-from bosphorus.simulator.scenario.build.experiment import build_cluster
-from bosphorus.simulator.scenario.build.setup import build_setup
-from bosphorus.simulator.scenario.schema import Scenario
 from bosphorus.simulator.seeds import Seeds
 from tests.simulator.training.conftest import run
 

@@ -14,12 +14,12 @@ import numpy as np
 import pytest
 from click.testing import CliRunner
 
+from bosphorus.simulator.assembly.datasets import load_dataset
 from bosphorus.simulator.cli import main
 from bosphorus.simulator.diagnostics.errors import DataError
 from bosphorus.simulator.diagnostics.notices import collect_warnings
 from bosphorus.simulator.learning.data import downloads, libsvm, shakespeare, standard
 from bosphorus.simulator.registry import DATA
-from bosphorus.simulator.scenario.build.datasets import load_dataset
 from tests.simulator.learning.data.standard_files import (
     CIFAR10,
     COLOR,
@@ -47,7 +47,7 @@ def empty_machine(tmp_path, monkeypatch):
     monkeypatch.setenv('BOSPHORUS_CACHE', str(tmp_path / 'cache'))
     monkeypatch.delenv('BOSPHORUS_DATA', raising=False)
     monkeypatch.setattr(downloads, 'SYSTEM_ROOT', str(tmp_path / 'system'))
-    monkeypatch.setattr('bosphorus.simulator.scenario.build.datasets._cache', {})
+    monkeypatch.setattr('bosphorus.simulator.assembly.datasets._cache', {})
     monkeypatch.setattr(downloads, '_slow_failures', {})
     monkeypatch.setattr(downloads, 'RETRY_DELAYS', (0.0, 0.0, 0.0))
 

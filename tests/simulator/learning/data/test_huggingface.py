@@ -10,14 +10,14 @@ import pytest
 from click.testing import CliRunner
 from PIL import Image
 
+from bosphorus.simulator.assembly.inputs import input_files
+from bosphorus.simulator.assembly.learning import load_and_partition
 from bosphorus.simulator.cli import main
 from bosphorus.simulator.diagnostics.errors import DataError
 from bosphorus.simulator.diagnostics.notices import collect_warnings
 from bosphorus.simulator.learning.data.user_datasets import UserDataset
 from bosphorus.simulator.registry import DATA
 from bosphorus.simulator.scenario import load_text
-from bosphorus.simulator.scenario.build.learning import load_and_partition
-from bosphorus.simulator.scenario.inputs import input_files
 
 PIXELS = np.random.default_rng(0).integers(0, 256, (40, 6, 6), np.uint8)
 LABELS = [row % 2 for row in range(40)]

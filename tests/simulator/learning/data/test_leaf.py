@@ -39,8 +39,8 @@ def test_samples_keep_their_user_ids(write):
 
 
 def test_each_worker_gets_whole_users_by_default(write, tmp_path, monkeypatch):
+    from bosphorus.simulator.assembly.learning import load_and_partition
     from bosphorus.simulator.scenario import load_text
-    from bosphorus.simulator.scenario.build.learning import load_and_partition
 
     write(USERS)
     monkeypatch.chdir(tmp_path)

@@ -5,8 +5,8 @@ import pytest
 
 from bosphorus.simulator.diagnostics.errors import DataError
 from bosphorus.simulator.diagnostics.notices import collect_warnings
-from bosphorus.simulator.learning.augmentation import Augmentation, augment_shards
-from bosphorus.simulator.learning.fresh_batches import CropAndFlip, FreshBatches
+from bosphorus.simulator.learning.gradients.fresh_batches import CropAndFlip, FreshBatches
+from bosphorus.simulator.learning.samples.augmentation import Augmentation, augment_shards
 from bosphorus.simulator.registry import DATA, PARTITIONS
 from tests.simulator.learning.data.standard_files import PUBLISHED, write
 

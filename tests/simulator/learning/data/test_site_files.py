@@ -13,17 +13,18 @@ import pytest
 import yaml
 
 import bosphorus
+from bosphorus.simulator.assembly import datasets
+from bosphorus.simulator.assembly.setup import build_setup
 from bosphorus.simulator.diagnostics.errors import DataError
 from bosphorus.simulator.host import memory
+from bosphorus.simulator.keys import document
 from bosphorus.simulator.learning.data import table as table_module
 from bosphorus.simulator.learning.data.table import csv
 from bosphorus.simulator.learning.partitions.basic import column
-from bosphorus.simulator.scenario import document, load, load_text
-from bosphorus.simulator.scenario.build import datasets
-from bosphorus.simulator.scenario.build.setup import build_setup
+from bosphorus.simulator.remote.job_archive import archive_of, job_in
+from bosphorus.simulator.scenario import load, load_text
 from bosphorus.simulator.scenario.tools.readings import half_read
 from bosphorus.simulator.sweep.plan import plan
-from bosphorus.simulator.sweep.remote.job_archive import archive_of, job_in
 
 pytestmark = pytest.mark.filterwarnings('ignore::bosphorus.BosphorusWarning')
 

@@ -16,15 +16,15 @@ from scipy.stats import chisquare
 
 import bosphorus
 from bosphorus.plugin import AttackProperties
+from bosphorus.simulator.assembly.trained import Trained
 from bosphorus.simulator.cli import main
 from bosphorus.simulator.files.digests import content_digests
 from bosphorus.simulator.files.mapped import pickle_by_reference
-from bosphorus.simulator.learning.batches import Batches
 from bosphorus.simulator.learning.data import token_files
 from bosphorus.simulator.learning.data.user_datasets import UserDataset
-from bosphorus.simulator.learning.virtual_arrays import VirtualIndices
+from bosphorus.simulator.learning.samples.batches import Batches
+from bosphorus.simulator.learning.samples.virtual_arrays import VirtualIndices
 from bosphorus.simulator.registry.plugins import use_plugins
-from bosphorus.simulator.scenario.build.trained import Trained
 from tests.recorded_warnings import recorded_warnings
 
 pytestmark = [pytest.mark.slow, pytest.mark.filterwarnings('ignore::bosphorus.BosphorusWarning')]

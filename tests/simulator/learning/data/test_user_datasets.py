@@ -8,14 +8,15 @@ import pytest
 
 import bosphorus
 from bosphorus.simulator.diagnostics.errors import DataError, ScenarioError
-from bosphorus.simulator.learning import Learning, Task, fresh_batches
+from bosphorus.simulator.learning import Learning, Task
 from bosphorus.simulator.learning.data import user_datasets
 from bosphorus.simulator.learning.data.user_datasets import UserDataset
+from bosphorus.simulator.learning.gradients import fresh_batches
 from bosphorus.simulator.learning.learning import deal
 from bosphorus.simulator.learning.models.linear import linear
 from bosphorus.simulator.registry import ATTACKS, PARTITIONS
 from bosphorus.simulator.seeds import Seeds
-from bosphorus.simulator.training.adversary import Adversary, Attackers, AttackPeriod
+from bosphorus.simulator.training.basics.adversary import Adversary, Attackers, AttackPeriod
 
 RNG = np.random.default_rng(0)
 INPUTS = RNG.standard_normal((100, 4)).astype(np.float32)

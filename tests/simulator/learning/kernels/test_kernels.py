@@ -11,6 +11,7 @@ import pytest
 from bosphorus.simulator.learning import Task
 from bosphorus.simulator.learning.arrays import freeze_array
 from bosphorus.simulator.learning.data import Samples
+from bosphorus.simulator.learning.gradients.pool import GradientPool
 from bosphorus.simulator.learning.kernels import convolution as convolution_kernels
 from bosphorus.simulator.learning.kernels import lstm as lstm_kernels
 from bosphorus.simulator.learning.kernels import mlp as mlp_kernels
@@ -24,7 +25,6 @@ from bosphorus.simulator.learning.models.linear import linear
 from bosphorus.simulator.learning.models.mlp import mlp
 from bosphorus.simulator.learning.models.recurrent_networks import lstm
 from bosphorus.simulator.learning.optimizers.descent import sgd
-from bosphorus.simulator.learning.pool import GradientPool
 from bosphorus.simulator.learning.sums import (
     COMPILED_FROM,
     mean_by_chunk,

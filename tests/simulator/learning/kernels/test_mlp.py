@@ -5,9 +5,12 @@ from concurrent.futures import ThreadPoolExecutor
 import numpy as np
 import pytest
 
-from bosphorus.simulator.learning import Task, requests
+from bosphorus.simulator.learning import Task
 from bosphorus.simulator.learning.arrays import freeze_array
 from bosphorus.simulator.learning.data import Samples
+from bosphorus.simulator.learning.gradients import requests
+from bosphorus.simulator.learning.gradients.pool import GradientPool
+from bosphorus.simulator.learning.gradients.regularization import regularization
 from bosphorus.simulator.learning.models.activations import CURVES, activation
 from bosphorus.simulator.learning.models.dense import dense
 from bosphorus.simulator.learning.models.dense_blocks import mlp_blocks
@@ -17,10 +20,8 @@ from bosphorus.simulator.learning.models.network import Network, compiled_mlp
 from bosphorus.simulator.learning.models.normalization import batch_norm, dropout
 from bosphorus.simulator.learning.optimizers.adaptive import adam, adamw
 from bosphorus.simulator.learning.optimizers.descent import sgd
-from bosphorus.simulator.learning.pool import GradientPool
-from bosphorus.simulator.learning.regularization import regularization
 from bosphorus.simulator.learning.torch_backend.network import by_torch
-from bosphorus.simulator.training.runtime.lazy.optimizers import wrap_optimizer
+from bosphorus.simulator.training.lazy.optimizers import wrap_optimizer
 
 TASK = Task((331,), 19)
 # The widths end within a vector, and need tiles of one to four vectors.

@@ -6,7 +6,7 @@ import numpy as np
 import pytest
 
 import bosphorus
-from bosphorus.simulator.learning.batches import Batches
+from bosphorus.simulator.learning.samples.batches import Batches
 from bosphorus.simulator.seeds import Seeds
 
 torch = pytest.importorskip('torch', reason='for `make test-torch`')

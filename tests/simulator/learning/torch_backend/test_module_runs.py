@@ -11,11 +11,11 @@ import pytest
 from click.testing import CliRunner
 
 import bosphorus
+from bosphorus.simulator.assembly.model_files import read_model
+from bosphorus.simulator.assembly.weights import write_weights
 from bosphorus.simulator.cli import main
 from bosphorus.simulator.diagnostics.errors import BosphorusError, DataError
-from bosphorus.simulator.learning import requests
-from bosphorus.simulator.scenario.build.model_files import read_model
-from bosphorus.simulator.scenario.build.weights import write_weights
+from bosphorus.simulator.learning.gradients import requests
 
 torch = pytest.importorskip('torch', reason='for `make test-torch`')
 safetensors = pytest.importorskip('safetensors.torch')

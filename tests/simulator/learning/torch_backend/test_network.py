@@ -12,11 +12,11 @@ from bosphorus.simulator.cli import main
 from bosphorus.simulator.contracts.learning import TASKS, draws, samples
 from bosphorus.simulator.diagnostics.errors import BosphorusError, DataError
 from bosphorus.simulator.learning import Task
-from bosphorus.simulator.learning.distillation import distillation_loss
 from bosphorus.simulator.learning.models.construction import Recorded
 from bosphorus.simulator.learning.models.layer import fixed, flatten
 from bosphorus.simulator.learning.models.losses import SQUARED_ERROR
 from bosphorus.simulator.learning.models.network import Network
+from bosphorus.simulator.learning.samples.distillation import distillation_loss
 from bosphorus.simulator.learning.torch_backend.composite import EQUIVALENTS
 from bosphorus.simulator.learning.torch_backend.network import by_torch
 from bosphorus.simulator.learning.torch_backend.sequences import CELLS

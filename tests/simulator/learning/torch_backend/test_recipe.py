@@ -5,7 +5,7 @@ import pytest
 
 import bosphorus
 from bosphorus.simulator.cli import main
-from bosphorus.simulator.learning.fresh_batches import FreshBatches
+from bosphorus.simulator.learning.gradients.fresh_batches import FreshBatches
 from bosphorus.simulator.learning.task import Task
 from bosphorus.simulator.learning.torch_backend.model import TorchModel
 from bosphorus.simulator.registry import MODELS, SCHEDULES

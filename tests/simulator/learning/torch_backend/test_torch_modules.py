@@ -8,6 +8,8 @@ import numpy as np
 import pytest
 from click.testing import CliRunner
 
+from bosphorus.simulator.assembly.trained import Trained
+from bosphorus.simulator.assembly.weights import read_weights
 from bosphorus.simulator.cli import main
 from bosphorus.simulator.diagnostics.errors import DataError
 from bosphorus.simulator.learning import Learning, Task
@@ -15,8 +17,6 @@ from bosphorus.simulator.learning.data.shipped import digits
 from bosphorus.simulator.learning.partitions import iid
 from bosphorus.simulator.learning.torch_backend.model import build_plugin_model
 from bosphorus.simulator.registry.plugins import use_plugins
-from bosphorus.simulator.scenario.build.trained import Trained
-from bosphorus.simulator.scenario.build.weights import read_weights
 from bosphorus.simulator.seeds import Seeds
 
 torch = pytest.importorskip('torch', reason='for `make test-torch`')

@@ -17,7 +17,7 @@ from bosphorus.simulator.learning.optimizers.optimizer import Position
 from bosphorus.simulator.learning.torch_backend.model import build_plugin_model
 from bosphorus.simulator.learning.torch_backend.optimizers.update import TorchUpdate
 from bosphorus.simulator.results.traces import read_manifest
-from bosphorus.simulator.training.runtime.lazy.optimizers import Stepped
+from bosphorus.simulator.training.lazy.optimizers import Stepped
 from bosphorus.simulator.training.runtime.recovery.snapshot import elements_of
 
 torch = pytest.importorskip('torch', reason='for `make test-torch`')

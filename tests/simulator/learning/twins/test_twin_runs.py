@@ -12,8 +12,8 @@ from click.testing import CliRunner
 import bosphorus
 from bosphorus.plugin import Optimizer, algorithm
 from bosphorus.simulator.cli.check import check
-from bosphorus.simulator.learning import requests
 from bosphorus.simulator.learning.data import Samples
+from bosphorus.simulator.learning.gradients import requests
 from bosphorus.simulator.learning.kernels.mlp import CompiledMlp
 from bosphorus.simulator.learning.task import Task
 from bosphorus.simulator.learning.torch_backend.model import build_plugin_model

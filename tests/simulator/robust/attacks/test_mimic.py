@@ -7,7 +7,7 @@ from bosphorus.simulator.registry import ATTACKS
 from bosphorus.simulator.robust.attacks import View
 from bosphorus.simulator.robust.attacks.mimic import mimic
 from bosphorus.simulator.seeds import Seeds
-from bosphorus.simulator.training.adversary import Adversary, Attackers
+from bosphorus.simulator.training.basics.adversary import Adversary, Attackers
 
 STEPS, NODES, DIMENSION, NOISE = 30, 8, 40, 0.7
 

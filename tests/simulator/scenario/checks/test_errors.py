@@ -2,9 +2,9 @@
 
 import pytest
 
+from bosphorus.simulator.assembly.predictions import predict_metrics
+from bosphorus.simulator.assembly.setup import build_run_info
 from bosphorus.simulator.scenario import load_text
-from bosphorus.simulator.scenario.build.predictions import predict_metrics
-from bosphorus.simulator.scenario.build.setup import build_run_info
 
 STUDY = """\
 name: study

@@ -2,13 +2,13 @@
 
 import pytest
 
+from bosphorus.simulator.assembly.predictions import predict_metrics
+from bosphorus.simulator.assembly.setup import build_run_info
 from bosphorus.simulator.collectives import Ranks
 from bosphorus.simulator.collectives.schedule import stream
 from bosphorus.simulator.diagnostics.errors import ScenarioError
 from bosphorus.simulator.registry import COLLECTIVES
 from bosphorus.simulator.scenario import load_text
-from bosphorus.simulator.scenario.build.predictions import predict_metrics
-from bosphorus.simulator.scenario.build.setup import build_run_info
 from bosphorus.simulator.scenario.checks import check
 from bosphorus.simulator.scenario.checks.errors.lower_bounds import message_memory, messages_at_once
 

@@ -8,7 +8,7 @@ from bosphorus.simulator.calibration.closed_form import estimate_step_seconds
 from bosphorus.simulator.calibration.measurements import TrainingRow
 from bosphorus.simulator.cluster.devices.presets import stack_profile
 from bosphorus.simulator.learning.profiles.architecture import Architecture
-from bosphorus.simulator.training.plans.plan import ParallelPlan
+from bosphorus.simulator.training.basics.gpus.plan import ParallelPlan
 from tests.simulator.training.plans.test_runs import ONE_WORKER, SITES, SMALL_MODEL, spec_of
 
 WITHOUT_PLAN = """

@@ -5,10 +5,10 @@ import re
 import pytest
 
 import bosphorus
+from bosphorus.simulator.assembly.predictions import predict_metrics
+from bosphorus.simulator.assembly.setup import build_setup
 from bosphorus.simulator.diagnostics.errors import ScenarioError, StalledError
 from bosphorus.simulator.registry.plugins import use_plugins
-from bosphorus.simulator.scenario.build.predictions import predict_metrics
-from bosphorus.simulator.scenario.build.setup import build_setup
 from bosphorus.simulator.scenario.load import load_text
 from bosphorus.simulator.scenario.tools.readings import cluster_reading
 from tests.simulator.training.conftest import run

@@ -7,8 +7,8 @@ from scipy.special import huber
 
 from bosphorus.simulator.registry import ATTACKS
 from bosphorus.simulator.seeds import Seeds
-from bosphorus.simulator.training.adversary import Adversary, Attackers
 from bosphorus.simulator.training.algorithms.btard import centered_clip, checks
+from bosphorus.simulator.training.basics.adversary import Adversary, Attackers
 
 
 def expected_steps(honest, byzantine, validators=1):

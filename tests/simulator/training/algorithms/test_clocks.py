@@ -7,7 +7,7 @@ from hypothesis import strategies as st
 
 from bosphorus.simulator.diagnostics.errors import ScenarioError
 from bosphorus.simulator.signatures import Choice
-from bosphorus.simulator.training.options import Settings
+from bosphorus.simulator.training.basics.options import Settings
 
 quick = settings(
     max_examples=15, deadline=None, suppress_health_check=[HealthCheck.function_scoped_fixture]

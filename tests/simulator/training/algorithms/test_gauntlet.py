@@ -8,8 +8,8 @@ from bosphorus.simulator.diagnostics.errors import StalledError
 from bosphorus.simulator.registry import ATTACKS, FAULTS
 from bosphorus.simulator.results.traces import part_paths
 from bosphorus.simulator.seeds import Seeds
-from bosphorus.simulator.training.adversary import Adversary, Attackers
 from bosphorus.simulator.training.algorithms.gauntlet import update_ratings
+from bosphorus.simulator.training.basics.adversary import Adversary, Attackers
 from tests.simulator.training.conftest import run, short_run, write_traces
 
 BYZANTINE = (1, 4, 6)

@@ -1,8 +1,8 @@
 """A server's record of waiting workers and received gradients."""
 
-from bosphorus.simulator.training.clock_rule import ClockRule
-from bosphorus.simulator.training.server.bookkeeping import WorkerTracker
-from bosphorus.simulator.training.server.policies import asp, bsp, ssp
+from bosphorus.simulator.training.algorithms.server.bookkeeping import WorkerTracker
+from bosphorus.simulator.training.algorithms.server.policies import asp, bsp, ssp
+from bosphorus.simulator.training.basics.clock_rule import ClockRule
 
 
 class Push:

@@ -7,7 +7,7 @@ from unittest.mock import patch
 import numpy as np
 
 import bosphorus
-from bosphorus.simulator.learning.fresh_batches import FreshBatches
+from bosphorus.simulator.learning.gradients.fresh_batches import FreshBatches
 from bosphorus.simulator.seeds import Seeds
 
 CLIENTS, ATTACKERS, TARGET, PADDING, LR, MASKED, SCALE, SEED = 6, 2, 2, 2, 0.05, 0.05, 1.5, 3

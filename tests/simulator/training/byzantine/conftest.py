@@ -5,8 +5,8 @@ from types import SimpleNamespace
 
 import pytest
 
+from bosphorus.simulator.keys.schema import Scenario
 from bosphorus.simulator.registry import ATTACKS, RULES
-from bosphorus.simulator.scenario.schema import Scenario
 from tests.simulator.training.conftest import NO_TRACES, model, run
 
 LEARNING = {

@@ -5,10 +5,10 @@ from collections import Counter
 import numpy as np
 import pytest
 
+from bosphorus.simulator.assembly.adversary import roles_of
 from bosphorus.simulator.diagnostics.errors import ScenarioError
 from bosphorus.simulator.registry import ATTACKS, AttackProperties
 from bosphorus.simulator.scenario import load_text
-from bosphorus.simulator.scenario.build.adversary import roles_of
 from tests.algorithms import (
     DATA_PARALLEL,
     FEDERATED,

@@ -8,7 +8,7 @@ import pytest
 
 import bosphorus
 from bosphorus.plugin import AttackProperties
-from bosphorus.simulator.learning.fresh_batches import FreshBatches
+from bosphorus.simulator.learning.gradients.fresh_batches import FreshBatches
 
 pytestmark = [pytest.mark.slow, pytest.mark.filterwarnings('ignore::bosphorus.BosphorusWarning')]
 

@@ -2,7 +2,7 @@
 
 from bosphorus.simulator.diagnostics.notices import collect_warnings
 from bosphorus.simulator.registry import ATTACKS
-from bosphorus.simulator.training.adversary import Adversary
+from bosphorus.simulator.training.basics.adversary import Adversary
 
 
 def test_a_successful_backdoor_silences_only_its_own_warning():

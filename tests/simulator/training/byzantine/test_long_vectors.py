@@ -10,7 +10,7 @@ import bosphorus
 from bosphorus.simulator.compression.selection import top_k
 from bosphorus.simulator.host import threads
 from bosphorus.simulator.robust.blocks import are_long
-from bosphorus.simulator.training.journal import journal
+from bosphorus.simulator.training.basics.journal import journal
 
 pytestmark = pytest.mark.slow
 

@@ -4,8 +4,8 @@ import numpy as np
 import pytest
 
 from bosphorus.plugin import Outcome, RuleProperties
+from bosphorus.simulator.assembly.setup import build_setup
 from bosphorus.simulator.diagnostics.errors import PluginError
-from bosphorus.simulator.scenario.build.setup import build_setup
 from tests.simulator.training.byzantine.conftest import scenario
 from tests.simulator.training.conftest import messages
 

@@ -6,8 +6,8 @@ from types import SimpleNamespace
 import numpy as np
 import pytest
 
-from bosphorus.simulator.scenario.build.setup import build_setup
-from bosphorus.simulator.scenario.schema import Scenario
+from bosphorus.simulator.assembly.setup import build_setup
+from bosphorus.simulator.keys.schema import Scenario
 from bosphorus.simulator.training import Scoreboard
 from tests.simulator.training.conftest import NO_TRACES, run, table
 

@@ -5,8 +5,12 @@ from itertools import combinations
 import numpy as np
 import pytest
 
-from bosphorus.simulator.training.federated.cohort_bias import misplaced_weight
-from bosphorus.simulator.training.federated.sampling import Clients, by_size, certain_size
+from bosphorus.simulator.training.algorithms.federated.cohort_bias import misplaced_weight
+from bosphorus.simulator.training.algorithms.federated.sampling import (
+    Clients,
+    by_size,
+    certain_size,
+)
 
 SIZES = np.array([90, 30, 30, 20, 10, 10, 5, 5, 5, 5, 5, 5])
 STEPS = SIZES / 5

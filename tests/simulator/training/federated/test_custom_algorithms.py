@@ -15,7 +15,7 @@ from bosphorus.simulator.contracts.runs import SMALL
 from bosphorus.simulator.diagnostics.errors import AlgorithmError, ScenarioError
 from bosphorus.simulator.registry.plugins import use_plugins
 from bosphorus.simulator.scenario import load_text
-from bosphorus.simulator.training.federated.fedavg_options import PrivateOptions
+from bosphorus.simulator.training.algorithms.federated.fedavg_options import PrivateOptions
 from tests.docs.manual import ROOT, blocks
 from tests.papers.test_federated import assert_follows
 

@@ -3,12 +3,15 @@
 import numpy as np
 import pytest
 
+from bosphorus.simulator.assembly.setup import build_setup
 from bosphorus.simulator.learning import Samples
-from bosphorus.simulator.learning.client_validation import assign_validation, client_validation_sets
 from bosphorus.simulator.learning.data import with_validation
 from bosphorus.simulator.learning.data.dataset import dataset
-from bosphorus.simulator.learning.held_out import with_borrowers
-from bosphorus.simulator.scenario.build.setup import build_setup
+from bosphorus.simulator.learning.samples.client_validation import (
+    assign_validation,
+    client_validation_sets,
+)
+from bosphorus.simulator.learning.samples.held_out import with_borrowers
 from bosphorus.simulator.seeds import Seeds
 from tests.claims.harness import train
 from tests.papers.test_federated import Federation

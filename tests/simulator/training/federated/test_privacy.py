@@ -6,7 +6,7 @@ from itertools import pairwise
 import pytest
 
 from bosphorus import BosphorusError
-from bosphorus.simulator.training.federated import privacy
+from bosphorus.simulator.training.algorithms.federated import privacy
 from tests.simulator.training.federated.conftest import scenario
 
 PRIVATE = {'clients_per_round': 4, 'privacy': {'clip': 0.5, 'noise_multiplier': 1.5}}

@@ -11,7 +11,12 @@ from bosphorus.simulator.diagnostics.tracebacks import own_traceback
 from bosphorus.simulator.registry import KINDS, SAMPLERS
 from bosphorus.simulator.scenario import load_text
 from bosphorus.simulator.scenario.spec import to_yaml
-from bosphorus.simulator.training.federated.sampling import Clients, by_size, poisson, uniform
+from bosphorus.simulator.training.algorithms.federated.sampling import (
+    Clients,
+    by_size,
+    poisson,
+    uniform,
+)
 from tests.algorithms import FEDERATED
 from tests.simulator.training.conftest import messages, table
 from tests.simulator.training.federated.conftest import scenario

@@ -10,8 +10,11 @@ import pytest
 from bosphorus.simulator.diagnostics.errors import ScenarioError
 from bosphorus.simulator.diagnostics.notices import collect_warnings
 from bosphorus.simulator.scenario.load import load_text
-from bosphorus.simulator.training.federated.secure_aggregation import Cohort, quantized_mean
-from bosphorus.simulator.training.federated.secure_settings import SecureAggregation
+from bosphorus.simulator.training.algorithms.federated.secure_aggregation import (
+    Cohort,
+    quantized_mean,
+)
+from bosphorus.simulator.training.algorithms.federated.secure_settings import SecureAggregation
 from tests.simulator.training.conftest import table
 from tests.simulator.training.federated.conftest import scenario
 

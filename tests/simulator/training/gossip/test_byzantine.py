@@ -5,7 +5,12 @@ import pytest
 
 from bosphorus.simulator.registry import ATTACKS, PROTOCOLS
 from bosphorus.simulator.seeds import Seeds
-from bosphorus.simulator.training.adversary import Adversary, Attackers, AttackPeriod, AttackTime
+from bosphorus.simulator.training.basics.adversary import (
+    Adversary,
+    Attackers,
+    AttackPeriod,
+    AttackTime,
+)
 
 BYZANTINE = 2
 WITHOUT_A_RULE = {'pairwise', 'push_sum', 'gradient_tracking', 'd2', 'relay_sgd'}

@@ -9,7 +9,7 @@ import pytest
 from bosphorus.simulator.diagnostics.errors import StalledError
 from bosphorus.simulator.registry import FAULTS, PROTOCOLS
 from bosphorus.simulator.training import Every
-from bosphorus.simulator.training.gossip.pairwise import MAX_BACKLOG
+from bosphorus.simulator.training.algorithms.gossip.pairwise import MAX_BACKLOG
 
 LINK = '0-1'
 FOR_A_WHILE = {

@@ -7,7 +7,7 @@ import pytest
 
 from bosphorus.simulator.registry import KINDS, MIXES, OVERLAYS, PROTOCOLS, TOPOLOGIES
 from bosphorus.simulator.training import Every, RunInfo
-from bosphorus.simulator.training.runtime.scoring.evaluation import average
+from bosphorus.simulator.training.measurement.scores.evaluation import average
 from tests.simulator.training.conftest import write_traces
 
 SMALL = {

@@ -8,7 +8,7 @@ import pytest
 import bosphorus
 from bosphorus.simulator.diagnostics.errors import TopologyError
 from bosphorus.simulator.diagnostics.notices import collect_warnings
-from bosphorus.simulator.training.gossip.weights import MatrixFile, load_matrix
+from bosphorus.simulator.training.basics.overlays.weights import MatrixFile, load_matrix
 from tests.simulator.training.gossip.test_own_graph import GRAPH, arcs, scenario, used_edges
 from tests.simulator.training.gossip.test_weights import gossip
 

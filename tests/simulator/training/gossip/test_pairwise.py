@@ -11,8 +11,8 @@ from bosphorus.simulator.cluster.cluster import LinkSettings
 from bosphorus.simulator.registry import ATTACKS
 from bosphorus.simulator.seeds import Seeds
 from bosphorus.simulator.training import Every
-from bosphorus.simulator.training.adversary import Adversary, Attackers
-from bosphorus.simulator.training.gossip.pairwise import MAX_BACKLOG
+from bosphorus.simulator.training.algorithms.gossip.pairwise import MAX_BACKLOG
+from bosphorus.simulator.training.basics.adversary import Adversary, Attackers
 
 # The links here are slow, so a peer makes one offer per MAX_BACKLOG rounds.
 

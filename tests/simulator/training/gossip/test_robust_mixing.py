@@ -8,7 +8,7 @@ from numpy.linalg import norm
 
 from bosphorus.simulator.diagnostics.errors import ScenarioError
 from bosphorus.simulator.robust.aggregation import Context
-from bosphorus.simulator.training.gossip.mixing import balance, cs_plus
+from bosphorus.simulator.training.basics.overlays.mixing import balance, cs_plus
 
 
 @pytest.mark.parametrize('f', [0, 1, 2, 4])

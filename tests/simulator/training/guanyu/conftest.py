@@ -6,7 +6,7 @@ from types import SimpleNamespace
 import numpy as np
 import pytest
 
-from bosphorus.simulator.training.adversary import Adversary
+from bosphorus.simulator.training.basics.adversary import Adversary
 
 
 @pytest.fixture

@@ -5,7 +5,7 @@ from types import SimpleNamespace
 from hypothesis import given, settings
 from hypothesis import strategies as st
 
-from bosphorus.simulator.training.runtime.execution.state import Nodes, NodeState, Roster
+from bosphorus.simulator.training.nodes.state import Nodes, NodeState, Roster
 from bosphorus.simulator.training.runtime.messaging.inbox import Inbox, InboxContext
 from bosphorus.simulator.training.runtime.messaging.quorum import Quorum
 

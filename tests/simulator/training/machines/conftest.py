@@ -6,9 +6,9 @@ from itertools import count
 import numpy as np
 import pytest
 
+from bosphorus.simulator.assembly.speeds import MULTI_GPU_SLOWDOWN
 from bosphorus.simulator.recording import Identity, RunFolder
 from bosphorus.simulator.runner import execute
-from bosphorus.simulator.scenario.build.speeds import MULTI_GPU_SLOWDOWN
 from bosphorus.simulator.scenario.load import load_text
 from tests.simulator.training.conftest import NO_TRACES
 

@@ -3,9 +3,9 @@
 import numpy as np
 import pytest
 
+from bosphorus.simulator.assembly.experiment import build_learning
+from bosphorus.simulator.assembly.setup import build_setup
 from bosphorus.simulator.diagnostics.errors import ScenarioError
-from bosphorus.simulator.scenario.build.experiment import build_learning
-from bosphorus.simulator.scenario.build.setup import build_setup
 
 pytestmark = pytest.mark.slow
 

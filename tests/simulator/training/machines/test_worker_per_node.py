@@ -7,8 +7,8 @@ import pytest
 
 import bosphorus
 from bosphorus.plugin import algorithm
+from bosphorus.simulator.assembly.speeds import MULTI_GPU_SLOWDOWN
 from bosphorus.simulator.diagnostics.errors import ScenarioError
-from bosphorus.simulator.scenario.build.speeds import MULTI_GPU_SLOWDOWN
 
 pytestmark = pytest.mark.slow
 

@@ -3,8 +3,8 @@
 import numpy as np
 import pytest
 
-from bosphorus.simulator.scenario.build.predictions import predict_metrics
-from bosphorus.simulator.scenario.schema import Scenario
+from bosphorus.simulator.assembly.predictions import predict_metrics
+from bosphorus.simulator.keys.schema import Scenario
 from tests.simulator.training.conftest import messages, model, run
 
 SPEED = {'uniform': {'low': '1 Gflop/s', 'high': '9 Gflop/s'}}

@@ -12,7 +12,7 @@ from bosphorus.simulator.diagnostics.errors import PlacementError
 from bosphorus.simulator.placement import Executor, OperationGraph, Platform, Problem
 from bosphorus.simulator.placement.generators import layered
 from bosphorus.simulator.registry import OPERATION_GRAPHS
-from bosphorus.simulator.training.workloads.learned_placement import (
+from bosphorus.simulator.training.algorithms.workloads.learned_placement import (
     FORBIDDEN_LOGIT,
     Policy,
     features,

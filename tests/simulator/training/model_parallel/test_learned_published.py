@@ -13,7 +13,10 @@ from placement_reference.worlds import make_world
 from threadpoolctl import threadpool_limits
 
 from bosphorus.simulator.registry import OPERATION_GRAPHS, PLACEMENTS
-from bosphorus.simulator.training.workloads.learned_placement import learned, random_search
+from bosphorus.simulator.training.algorithms.workloads.learned_placement import (
+    learned,
+    random_search,
+)
 
 BUDGET = 300
 

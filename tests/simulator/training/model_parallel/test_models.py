@@ -11,8 +11,8 @@ from bosphorus.simulator.learning.models import Task
 from bosphorus.simulator.learning.profiles import profile_of
 from bosphorus.simulator.placement import Executor, Platform, Problem
 from bosphorus.simulator.registry import MODELS, PROFILES
-from bosphorus.simulator.training.footprint.memory import of_part
-from bosphorus.simulator.training.parallel.model_graph import graph_of
+from bosphorus.simulator.training.algorithms.parallel.model_graph import graph_of
+from bosphorus.simulator.training.basics.footprint.memory import of_part
 
 IMAGES = {'linear': {}, 'mlp': {'hidden': [16, 8]}, 'cnn': {'channels': [4], 'hidden': [8]}}
 

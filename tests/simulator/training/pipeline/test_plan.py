@@ -9,9 +9,9 @@ from hypothesis import strategies as st
 
 from bosphorus.simulator.diagnostics.errors import PlacementError
 from bosphorus.simulator.learning.profiles import LayerProfile, Operator, Profile
-from bosphorus.simulator.training.parallel.pipeline import stages_of
-from bosphorus.simulator.training.plans.passes import stage_order
-from bosphorus.simulator.training.plans.plan import ParallelPlan
+from bosphorus.simulator.training.algorithms.parallel.pipeline import stages_of
+from bosphorus.simulator.training.basics.gpus.passes import stage_order
+from bosphorus.simulator.training.basics.gpus.plan import ParallelPlan
 
 
 def first_stage_order(schedule, stages, micro_batches):

@@ -99,10 +99,10 @@ def pipeline_error(run, rng, schedule, order):
 
 def plan_error(run, rng, schedule, order):
     """Return the relative error of a random plan, whose costs come from the cost model."""
+    from bosphorus.simulator.assembly.setup import build_run_info
     from bosphorus.simulator.scenario import load_text
-    from bosphorus.simulator.scenario.build.setup import build_run_info
     from bosphorus.simulator.scenario.spec import to_yaml
-    from bosphorus.simulator.training.plans.costs import pass_cost, update_cost
+    from bosphorus.simulator.training.basics.gpus.costs import pass_cost, update_cost
 
     stages, micro_batches = int(rng.integers(2, 9)), int(rng.integers(1, 25))
     layers = rng.integers(1, 7, stages).tolist()
@@ -259,7 +259,7 @@ def test_the_two_systems_agree_on_the_same_stages(run, model, blocks, micro_batc
 
 @pytest.mark.parametrize('workers', [1, 3])
 def test_a_run_simulates_each_distinct_step_of_a_plan_once(run, monkeypatch, workers):
-    from bosphorus.simulator.training.plans.deployment import Deployment
+    from bosphorus.simulator.training.basics.gpus.deployment import Deployment
 
     deployments, simulate = [], Deployment.simulate
 

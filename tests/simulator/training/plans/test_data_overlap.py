@@ -6,8 +6,8 @@ import pytest
 
 from bosphorus.simulator.cluster.devices.presets import stack_profile
 from bosphorus.simulator.learning.profiles.architecture import Architecture
-from bosphorus.simulator.training.plans.plan import ParallelPlan
-from bosphorus.simulator.training.plans.step import simulate_step
+from bosphorus.simulator.training.basics.gpus.plan import ParallelPlan
+from bosphorus.simulator.training.basics.gpus.step import simulate_step
 from bosphorus.topologies.boxes import gpu_nodes
 from tests.pairwise import parametrize_pairwise
 from tests.simulator.training.plans.test_step import network_of

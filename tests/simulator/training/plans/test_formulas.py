@@ -11,9 +11,9 @@ from bosphorus.simulator.cluster.devices.profile import DeviceProfile
 from bosphorus.simulator.cluster.networking.network import Network
 from bosphorus.simulator.learning.profiles.architecture import Architecture, LatentAttention
 from bosphorus.simulator.learning.profiles.transformers import transformer
-from bosphorus.simulator.training.plans.gpu_memory import peak_memory, stage_memory
-from bosphorus.simulator.training.plans.plan import ParallelPlan
-from bosphorus.simulator.training.plans.step import simulate_step
+from bosphorus.simulator.training.basics.gpus.gpu_memory import peak_memory, stage_memory
+from bosphorus.simulator.training.basics.gpus.plan import ParallelPlan
+from bosphorus.simulator.training.basics.gpus.step import simulate_step
 from bosphorus.simulator.training.plans.validity import plan_errors, precision_errors
 from bosphorus.topologies.boxes import gpu_nodes
 

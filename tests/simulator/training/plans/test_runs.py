@@ -5,15 +5,15 @@ from itertools import count
 
 import pytest
 
+from bosphorus.simulator.assembly.predictions import memory_requirements
+from bosphorus.simulator.assembly.setup import build_run_info
 from bosphorus.simulator.diagnostics.errors import ScenarioError
+from bosphorus.simulator.keys.sections.parallelism import Parallelism
 from bosphorus.simulator.recording import Identity, RunFolder
 from bosphorus.simulator.runner import execute
 from bosphorus.simulator.scenario import RunSpec
-from bosphorus.simulator.scenario.build.predictions import memory_requirements
-from bosphorus.simulator.scenario.build.setup import build_run_info
 from bosphorus.simulator.scenario.load import load_text
-from bosphorus.simulator.scenario.sections.parallelism import Parallelism
-from bosphorus.simulator.training.parallel import single_worker
+from bosphorus.simulator.training.algorithms.parallel import single_worker
 from tests.algorithms import NOT_FEDERATED
 
 ONE_WORKER = """
@@ -264,7 +264,7 @@ def test_a_gb200_node_is_its_nvlink_domain(gpus, domain):
 
 
 def test_a_timing_only_run_computes_no_gradient(run, monkeypatch):
-    monkeypatch.setattr('bosphorus.simulator.learning.pool.compute_batch', None)
+    monkeypatch.setattr('bosphorus.simulator.learning.gradients.pool.compute_batch', None)
     assert run(SITES, {'training': {'diloco': {'inner_steps': 2}}})['rounds'] == 2
 
 

@@ -6,14 +6,14 @@ from pathlib import Path
 import pytest
 from click.testing import CliRunner
 
+from bosphorus.simulator.assembly.cluster import build_cluster_setup
+from bosphorus.simulator.assembly.deployment import deployment_of
+from bosphorus.simulator.assembly.predictions import predict_metrics
+from bosphorus.simulator.assembly.setup import build_run_info
 from bosphorus.simulator.cli import main
-from bosphorus.simulator.scenario.build.cluster import build_cluster_setup
-from bosphorus.simulator.scenario.build.deployment import deployment_of
-from bosphorus.simulator.scenario.build.predictions import predict_metrics
-from bosphorus.simulator.scenario.build.setup import build_run_info
 from bosphorus.simulator.scenario.load import load, load_text
 from bosphorus.simulator.scenario.tools.planning import best_plans, load_open_scenario
-from bosphorus.simulator.training.plans.layout import Layout
+from bosphorus.simulator.training.basics.gpus.layout import Layout
 from bosphorus.simulator.training.plans.search import lower_bound
 
 OPEN = """

@@ -9,9 +9,9 @@ from bosphorus.simulator.cluster.cluster import LinkSettings
 from bosphorus.simulator.cluster.devices.profile import DeviceProfile
 from bosphorus.simulator.cluster.networking.network import Network
 from bosphorus.simulator.learning.profiles.architecture import Architecture
-from bosphorus.simulator.training.plans.passes import pipeline_passes, stage_order
-from bosphorus.simulator.training.plans.plan import ParallelPlan
-from bosphorus.simulator.training.plans.step import simulate_step
+from bosphorus.simulator.training.basics.gpus.passes import pipeline_passes, stage_order
+from bosphorus.simulator.training.basics.gpus.plan import ParallelPlan
+from bosphorus.simulator.training.basics.gpus.step import simulate_step
 from bosphorus.topologies.boxes import gpu_nodes
 from bosphorus.topologies.sites import multi_site
 

@@ -5,13 +5,13 @@ import json
 import pytest
 from click.testing import CliRunner
 
+from bosphorus.simulator.assembly.predictions import predict_metrics
 from bosphorus.simulator.cli.check import check
 from bosphorus.simulator.diagnostics.notices import collect_warnings
+from bosphorus.simulator.keys.schema import Scenario
 from bosphorus.simulator.registry import COLLECTIVES
-from bosphorus.simulator.scenario.build.predictions import predict_metrics
-from bosphorus.simulator.scenario.schema import Scenario
-from bosphorus.simulator.training.prediction import collective_time
-from bosphorus.simulator.training.prediction.approximate import approximate_names
+from bosphorus.simulator.training.basics.prediction import collective_time
+from bosphorus.simulator.training.basics.prediction.approximate import approximate_names
 from tests.simulator.training.conftest import NO_TRACES, run
 
 TOPOLOGIES = {

@@ -5,12 +5,12 @@ from types import SimpleNamespace
 
 import pytest
 
+from bosphorus.simulator.keys.schema import Scenario
 from bosphorus.simulator.registry import ATTACKS, FAULTS, KINDS
-from bosphorus.simulator.scenario.schema import Scenario
 from bosphorus.simulator.seeds import Seeds
-from bosphorus.simulator.training.adversary import Adversary, Attackers
-from bosphorus.simulator.training.diagnosis.during_run import Diagnoses
-from bosphorus.simulator.training.options import Settings
+from bosphorus.simulator.training.basics.adversary import Adversary, Attackers
+from bosphorus.simulator.training.basics.options import Settings
+from bosphorus.simulator.training.diagnoses.during_run import Diagnoses
 from bosphorus.simulator.training.runtime import Programs
 from bosphorus.simulator.training.runtime.compute.costs import ComputeCosts
 from bosphorus.simulator.training.runtime.runtime import Runtime

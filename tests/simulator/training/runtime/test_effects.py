@@ -4,7 +4,7 @@ import pytest
 
 from bosphorus.plugin import nesterov, sgd
 from bosphorus.simulator.registry import COMPRESSORS, MIXES, OPTIMIZERS, RULES
-from bosphorus.simulator.training.traits import Traits
+from bosphorus.simulator.training.basics.traits import Traits
 
 OUTER = sgd(lr=1.0)
 

@@ -11,7 +11,7 @@ from bosphorus.simulator.diagnostics.errors import AlgorithmError
 from bosphorus.simulator.learning.models.mlp import mlp
 from bosphorus.simulator.registry import RULES
 from bosphorus.simulator.training import Every
-from bosphorus.simulator.training.runtime.lazy import offload
+from bosphorus.simulator.training.runtime.execution import offload
 
 
 def test_a_function_sees_its_variables_as_they_are_at_the_call(play):

@@ -9,7 +9,7 @@ from bosphorus.simulator.learning.models.linear import linear
 from bosphorus.simulator.learning.models.mlp import mlp
 from bosphorus.simulator.registry import ATTACKS, FAULTS, KINDS
 from bosphorus.simulator.seeds import Seeds
-from bosphorus.simulator.training.adversary import Adversary, Attackers
+from bosphorus.simulator.training.basics.adversary import Adversary, Attackers
 from bosphorus.simulator.training.declaration.algorithm import Algorithm
 from tests.simulator.training.runtime import trials
 

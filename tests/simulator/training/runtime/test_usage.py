@@ -6,7 +6,7 @@ import pytest
 from bosphorus.plugin import algorithm
 from bosphorus.simulator.diagnostics.errors import ScenarioError
 from bosphorus.simulator.results.traces import read_manifest
-from bosphorus.simulator.training.options import NEEDS
+from bosphorus.simulator.training.basics.options import NEEDS
 from tests.simulator.training.conftest import table
 
 LOCAL_SGD = ('train', 'all_reduce', 'apply')

@@ -10,7 +10,7 @@ from bosphorus.simulator.learning.models import Task
 from bosphorus.simulator.learning.profiles import LayerProfile, Operator, Profile, profile_of
 from bosphorus.simulator.learning.profiles.images import mlp
 from bosphorus.simulator.registry import MODELS, PROFILES
-from bosphorus.simulator.training.parallel.tensor import Call, split_over
+from bosphorus.simulator.training.algorithms.parallel.tensor import Call, split_over
 
 WAYS = ['columns', 'rows', 'alternating']
 TEXT = Task((6,), 11, tokens=11, steps=6, causal=True)

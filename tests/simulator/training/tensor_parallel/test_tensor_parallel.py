@@ -8,10 +8,10 @@ import pytest
 from hypothesis import given, settings
 from hypothesis import strategies as st
 
+from bosphorus.simulator.assembly.predictions import predict_metrics
 from bosphorus.simulator.collectives import Ranks
 from bosphorus.simulator.diagnostics.notices import collect_warnings
 from bosphorus.simulator.registry import COLLECTIVES
-from bosphorus.simulator.scenario.build.predictions import predict_metrics
 from tests.simulator.training.conftest import messages, model, run, short_run, table
 
 ALPHA, BETA, SPEED = 10e-6, 8e-10, 1e9

@@ -7,13 +7,13 @@ import sys
 import pytest
 
 from bosphorus import BosphorusError
+from bosphorus.simulator.assembly.inputs import input_files
 from bosphorus.simulator.diagnostics.errors import PlacementError, StalledError
 from bosphorus.simulator.diagnostics.notices import collect_warnings
 from bosphorus.simulator.placement.chakra import binary
 from bosphorus.simulator.placement.chakra.ranks import read_ranks
 from bosphorus.simulator.placement.traces import read_trace
 from bosphorus.simulator.registry import FAULTS
-from bosphorus.simulator.scenario.inputs import input_files
 from bosphorus.simulator.seeds import Seeds
 from tests.simulator.training.conftest import BANDWIDTH, LATENCY
 

@@ -2,9 +2,9 @@
 
 import pytest
 
+from bosphorus.simulator.assembly.predictions import predict_metrics
+from bosphorus.simulator.keys.schema import Scenario
 from bosphorus.simulator.registry import COLLECTIVES
-from bosphorus.simulator.scenario.build.predictions import predict_metrics
-from bosphorus.simulator.scenario.schema import Scenario
 from tests.simulator.training.conftest import NO_TRACES, run
 
 

@@ -5,9 +5,9 @@ import json
 import pytest
 
 import bosphorus
+from bosphorus.simulator.assembly.predictions import predict_metrics
 from bosphorus.simulator.diagnostics.errors import StalledError
-from bosphorus.simulator.scenario.build.predictions import predict_metrics
-from bosphorus.simulator.scenario.schema import Scenario
+from bosphorus.simulator.keys.schema import Scenario
 from tests.simulator.training.conftest import messages, run, table
 
 GRAPH = {'layered': {'levels': 5, 'width': 6}}

@@ -5,13 +5,13 @@ import pytest
 
 from bosphorus.simulator.contracts.runs import SMALL, figures
 from bosphorus.simulator.registry import RULES
-from bosphorus.simulator.training.run_info import RunInfo
-from bosphorus.simulator.training.workloads.resilience import (
+from bosphorus.simulator.training.algorithms.workloads.resilience import (
     check,
     full_gradient,
     gradients,
     predict,
 )
+from bosphorus.simulator.training.basics.run_info import RunInfo
 
 
 def study(make_experiment, train, **options):

@@ -9,8 +9,8 @@ from bosphorus.simulator.diagnostics.errors import AlgorithmError
 from bosphorus.simulator.learning import Task
 from bosphorus.simulator.learning.models.mlp import mlp
 from bosphorus.simulator.learning.profiles import LayerProfile, Operator
+from bosphorus.simulator.training.lazy.vectors import cut
 from bosphorus.simulator.training.runtime.combine.buckets import buckets_of
-from bosphorus.simulator.training.runtime.lazy.vectors import cut
 
 
 @given(length=st.integers(0, 1000), parts=st.integers(1, 40))

@@ -5,7 +5,7 @@ import pytest
 
 from bosphorus.simulator.diagnostics.errors import AlgorithmError, StalledError
 from bosphorus.simulator.registry import COMPRESSORS, RULES
-from bosphorus.simulator.training.runtime.lazy.vectors import cut
+from bosphorus.simulator.training.lazy.vectors import cut
 
 D = 9  # parameters of the model
 

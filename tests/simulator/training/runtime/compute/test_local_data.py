@@ -8,8 +8,8 @@ import pytest
 from bosphorus.plugin import algorithm, sgd
 from bosphorus.simulator.diagnostics.errors import AlgorithmError, DataError
 from bosphorus.simulator.learning.data.shipped import digits
-from bosphorus.simulator.learning.held_out import hold_out
 from bosphorus.simulator.learning.models.mlp import mlp
+from bosphorus.simulator.learning.samples.held_out import hold_out
 from bosphorus.simulator.seeds import Seeds
 from bosphorus.simulator.training.runtime.compute.data import LocalData
 

@@ -10,7 +10,7 @@ from bosphorus.simulator.diagnostics.errors import AlgorithmError, StalledError
 from bosphorus.simulator.diagnostics.tracebacks import near
 from bosphorus.simulator.registry import KINDS
 from bosphorus.simulator.training.declaration.algorithm import algorithm
-from bosphorus.simulator.training.runtime.lazy import vectors
+from bosphorus.simulator.training.lazy import vectors
 
 
 def test_yield_waits_for_an_operation_and_returns_its_result(play):

@@ -3,11 +3,11 @@
 import numpy as np
 import pytest
 
-from bosphorus.simulator.training.runtime.lazy import linear
-from bosphorus.simulator.training.runtime.lazy.graph import Graph
-from bosphorus.simulator.training.runtime.lazy.held_vectors import vectors_in
-from bosphorus.simulator.training.runtime.lazy.linear import FUSED_FROM, MAX_OPERANDS, WeightedSum
-from bosphorus.simulator.training.runtime.lazy.vectors import FUSED
+from bosphorus.simulator.training.lazy import linear
+from bosphorus.simulator.training.lazy.graph import Graph
+from bosphorus.simulator.training.lazy.linear import FUSED_FROM, MAX_OPERANDS, WeightedSum
+from bosphorus.simulator.training.lazy.vectors import FUSED
+from bosphorus.simulator.training.nodes.held_vectors import vectors_in
 from tests.simulator.resume.conftest import assert_resumes, digits, parameters_in, uninterrupted
 from tests.simulator.training.runtime.lazy.test_vectors import drawn
 

@@ -10,8 +10,8 @@ import pytest
 import bosphorus
 from bosphorus.plugin import RoundOptions, Server, algorithm, federated
 from bosphorus.simulator.compression.selection import top_k
-from bosphorus.simulator.learning import requests
-from bosphorus.simulator.training.runtime.lazy import graph, linear, stages
+from bosphorus.simulator.learning.gradients import requests
+from bosphorus.simulator.training.lazy import graph, linear, stages
 from bosphorus.simulator.training.runtime.recovery import restart_round
 from tests.simulator.resume.conftest import (
     ALWAYS,

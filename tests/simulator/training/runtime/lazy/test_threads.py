@@ -6,7 +6,7 @@ from threading import Barrier, current_thread, main_thread
 import pytest
 
 import bosphorus
-from bosphorus.simulator.learning import requests
+from bosphorus.simulator.learning.gradients import requests
 
 
 def scenario(**learning):

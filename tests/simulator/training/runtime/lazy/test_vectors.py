@@ -7,16 +7,16 @@ from hypothesis import strategies as st
 
 from bosphorus.simulator.diagnostics.errors import AlgorithmError
 from bosphorus.simulator.learning import Learning
-from bosphorus.simulator.learning import pool as pools
 from bosphorus.simulator.learning.data.synthetic import blobs
+from bosphorus.simulator.learning.gradients import pool as pools
 from bosphorus.simulator.learning.models.linear import linear
 from bosphorus.simulator.learning.partitions import iid
 from bosphorus.simulator.registry import OPTIMIZERS
 from bosphorus.simulator.seeds import Seeds
+from bosphorus.simulator.training.lazy.graph import Graph
+from bosphorus.simulator.training.lazy.vectors import cut
 from bosphorus.simulator.training.runtime import Vector, joined
 from bosphorus.simulator.training.runtime.compute.computing import MAX_MOMENTUM_CHAIN
-from bosphorus.simulator.training.runtime.lazy.graph import Graph
-from bosphorus.simulator.training.runtime.lazy.vectors import cut
 
 WORKERS = 4
 SGD = OPTIMIZERS['sgd'](lr=0.1)

@@ -12,7 +12,7 @@ from bosphorus.simulator.host import threads
 from bosphorus.simulator.learning.models import network
 from bosphorus.simulator.learning.models.linear import linear
 from bosphorus.simulator.learning.models.model import Evaluation
-from bosphorus.simulator.training.progress.evaluations import Evaluations
+from bosphorus.simulator.training.measurement.progress.evaluations import Evaluations
 
 pytestmark = [pytest.mark.slow, pytest.mark.filterwarnings('ignore::bosphorus.BosphorusWarning')]
 

@@ -4,7 +4,7 @@ from unittest import mock
 
 import numpy as np
 
-from bosphorus.simulator.training.runtime.scoring import evaluation
+from bosphorus.simulator.training.measurement.scores import evaluation
 from tests.simulator.resume.conftest import attempt, digits, parameters_in, uninterrupted
 
 

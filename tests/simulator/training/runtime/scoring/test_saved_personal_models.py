@@ -6,7 +6,7 @@ from click.testing import CliRunner
 
 import bosphorus
 from bosphorus.simulator.cli import main
-from bosphorus.simulator.training.runtime.scoring import personal
+from bosphorus.simulator.training.measurement.scores import personal
 from tests.simulator.resume.conftest import ALWAYS, assert_same_results, attempt, uninterrupted
 from tests.simulator.training.test_running_statistics import learning_for, scenario
 

@@ -3,7 +3,7 @@
 import numpy as np
 import pytest
 
-from bosphorus.simulator.training.runtime.scoring.evaluation import average
+from bosphorus.simulator.training.measurement.scores.evaluation import average
 
 
 def test_differing_models_are_scored_by_the_mean_over_nodes(play):

@@ -5,7 +5,7 @@ import pytest
 
 from bosphorus import BosphorusError
 from bosphorus.plugin import algorithm
-from bosphorus.simulator.scenario.build.model_files import read_model
+from bosphorus.simulator.assembly.model_files import read_model
 from tests.analysis.recomputed.stored import BASE, WORKERS, Stored, accuracy, loss
 
 pytestmark = [

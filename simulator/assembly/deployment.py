@@ -1,0 +1,103 @@
+"""Build the workers that `parallelism` or `cluster.worker_per_node` forms from several GPUs."""
+
+from __future__ import annotations
+
+from collections.abc import Sequence
+from dataclasses import replace
+from math import lcm
+
+import networkx as nx
+
+from bosphorus.simulator.assembly.cluster import ClusterSetup, device_profile_of, link_settings_of
+from bosphorus.simulator.cluster.cluster import Devices
+from bosphorus.simulator.cluster.networking.network import Network
+from bosphorus.simulator.diagnostics.errors import Problem, ScenarioError
+from bosphorus.simulator.keys.schema import Scenario
+from bosphorus.simulator.keys.sections.parallelism import Parallelism
+from bosphorus.simulator.learning.profiles.architecture import Architecture
+from bosphorus.simulator.training.basics.footprint.memory import moments_of
+from bosphorus.simulator.training.basics.gpus.deployment import Deployment, consecutive_groups
+from bosphorus.simulator.training.basics.gpus.grouping import NodeGrouping, gpus_by_node
+from bosphorus.simulator.training.basics.gpus.plan import ParallelPlan
+from bosphorus.simulator.training.basics.run_info import nodes_with
+
+
+def architecture_of(scenario: Scenario) -> Architecture | None:
+    """Return the transformer architecture in `learning.simulate_as`, or None if there is none."""
+    choice = scenario.learning and scenario.learning.simulate_as
+    return choice().architecture if choice else None
+
+
+def site_size(graph: nx.Graph[int]) -> int:
+    """Return the number of GPUs per site. A topology without sites counts as one site."""
+    return int(graph.graph.get('gpus_per_site') or len(nodes_with(graph, 'worker')))
+
+
+def plan_of(section: Parallelism, site: int) -> ParallelPlan:
+    """Build the parallelism plan from the `parallelism` section.
+
+    `data` defaults to the smallest degree that fills whole sites.
+    """
+    replica = section.tensor * section.pipeline * section.context
+    data = section.data or lcm(replica, site) // replica
+    settings = section.model_dump(exclude={'check_memory'})
+    settings |= {'data': data, 'layers': tuple(section.layers), 'schedule': section.schedule}
+    return ParallelPlan(**settings)
+
+
+def deployment_of(
+    scenario: Scenario, graph: nx.Graph[int], network: Network, devices: Devices
+) -> Deployment | None:
+    """Build the GPU deployment for a validated scenario.
+
+    The result is None if the scenario has no `parallelism` section.
+    """
+    if scenario.parallelism is None:
+        return None
+    cluster = scenario.cluster
+    model, profile = architecture_of(scenario), device_profile_of(cluster)
+    if model is None or profile is None:  # `check_requirements` reports the details
+        raise ScenarioError([Problem('Expected a transformer and a GPU preset.', 'parallelism')])
+    if scenario.learning is not None and not scenario.timing_only:
+        model = replace(model, moments=moments_of(scenario.learning.optimizer()))
+    plan = plan_of(scenario.parallelism, site_size(graph))
+    is_constant = cluster.stragglers.properties.is_constant
+    return Deployment(
+        model,
+        plan,
+        profile,
+        network,
+        devices,
+        link_settings_of(cluster),
+        workers=len(nodes_with(graph, 'worker')) // plan.gpus,
+        servers=tuple(nodes_with(graph, 'server')),
+        timing_only=scenario.timing_only,
+        steady=is_constant(**cluster.stragglers.options) if callable(is_constant) else is_constant,
+        faulty=bool(graph.graph.get('profiles'))
+        or any(not fault.properties.only_crashes for fault in cluster.faults),
+        checks_memory=scenario.parallelism.check_memory,
+    )
+
+
+def worker_gpus(scenario: Scenario, graph: nx.Graph[int]) -> Sequence[Sequence[int]]:
+    """Return the GPUs of each worker, or no groups if every device is a worker by itself."""
+    if scenario.parallelism is not None:
+        size = plan_of(scenario.parallelism, site_size(graph)).gpus
+        return consecutive_groups(len(nodes_with(graph, 'worker')), size)
+    return gpus_by_node(graph) if scenario.cluster.worker_per_node else ()
+
+
+def group_gpus(scenario: Scenario, world: ClusterSetup) -> ClusterSetup:
+    """Return a view of the cluster in which each group of GPUs acts as one worker.
+
+    `parallelism` or `cluster.worker_per_node` defines the groups. Without them, *world* is returned
+    unchanged.
+    """
+    graph, network, devices, *_ = world
+    if deployment := deployment_of(scenario, graph, network, devices):
+        return ClusterSetup(*deployment.grouping.apply(graph), deployment.workers, {}, deployment)
+    if gpus := worker_gpus(scenario, graph):
+        servers = tuple(nodes_with(graph, 'server'))
+        nodes = NodeGrouping(gpus, network, devices, link_settings_of(scenario.cluster), servers)
+        return ClusterSetup(*nodes.apply(graph), len(gpus), {}, node_grouping=nodes)
+    return world

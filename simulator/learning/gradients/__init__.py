@@ -1,0 +1,1 @@
+"""Compute the workers' gradients and local steps, for many of them at once."""

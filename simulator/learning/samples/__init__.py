@@ -1,0 +1,1 @@
+"""Divide, transform and batch the samples of a dataset."""

@@ -1,0 +1,1 @@
+"""Scores and probes of a model, besides its test loss."""

@@ -1,0 +1,1 @@
+"""Gossip learning: its protocols and their checks. The overlays are in `basics.overlays`."""

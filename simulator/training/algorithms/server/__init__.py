@@ -1,0 +1,1 @@
+"""The parameter server: its programs, synchronization policies, bookkeeping and checks."""

@@ -1,0 +1,1 @@
+"""What the other layers share: options, sizes, overlays, predictions and the adversary."""

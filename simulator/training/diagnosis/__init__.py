@@ -1,1 +1,0 @@
-"""Checks that warn about a run, from what happened in it."""

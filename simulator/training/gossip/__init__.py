@@ -1,1 +1,0 @@
-"""Gossip learning: neighbor graphs, protocols and model mixing."""

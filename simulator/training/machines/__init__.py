@@ -1,1 +1,0 @@
-"""Workers that consist of several GPUs, and GPU nodes that act as one worker."""

@@ -1,0 +1,1 @@
+"""Measure the workers' updates: whether they arrive, how stale they are, and what they weigh."""

@@ -1,0 +1,1 @@
+"""The state of the nodes of a run, and the messages between them."""

@@ -1,1 +1,0 @@
-"""Detect completed rounds, evaluate the models and collect the counters of a run."""

@@ -1,1 +1,0 @@
-"""Parts of the parameter server: synchronization policies, bookkeeping and checks."""
