@@ -97,7 +97,7 @@ docs: reference $(VENV)/.ready-docs
 	$(BIN)/mkdocs build
 	@echo site/index.html
 
-# Redraw the manual's pictures. Screenshots need Chromium. only='report replay' selects pictures.
+# Redraw the manual's pictures. Screenshots need Chromium. only='report player' selects pictures.
 pictures: $(READY)
 	$(BIN)/python docs/_tools/pictures $(only)
 

@@ -1,12 +1,12 @@
 """Explain the duration of a round from the stored traces.
 
 `attribution` defines the causes and divides a task's time among them. `split` sums them along the
-critical path, and `replay` estimates how long a round would take without some of them. `selection`
-picks the causes that a report may name, and `places` finds the worker or link behind one.
-`work` recognizes rounds that are longer because they hold more samples. `plans` reads the
+critical path, and `retiming` estimates how long a round would take without some of them.
+`selection` picks the causes that a report may name, and `places` finds the worker or link behind
+one. `work` recognizes rounds that are longer because they hold more samples. `plans` reads the
 breakdowns that parallel plans store. `limits` has the results for a report's table.
 
-Asynchronous runs, outages and very large or untypical first rounds are not replayed. Their estimate
+Asynchronous runs, outages and very large or untypical first rounds are not retimed. Their estimate
 uses the remaining path and the loads of links and devices. If a worker computes while it
 communicates, that path follows the exchange for which the worker later waits. If no cause or pair
 explains a gap, a report gives only the two times, because the estimate's error can hide a cause.
@@ -17,6 +17,6 @@ the samples, "less overlap" if less of equally long computing is hidden, and "th
 if idle stages account for nearly all of the gap.
 
 To add a cause, record its time as spans with an operation of their own, and add an entry to
-`attribution.CAUSES`, with a color that no other has. The split, the replay, the figure and the
+`attribution.CAUSES`, with a color that no other has. The split, the retiming, the figure and the
 sentence all read that table.
 """

@@ -1,4 +1,4 @@
-"""The dependencies of the all-reduces of gradient buckets, for a replay.
+"""The dependencies of the all-reduces of gradient buckets, for a retiming.
 
 The order of events does not show them. A bucket needs only its own part of the backward pass and a
 free place among the running buckets, even if later parts or other buckets ended before it started.
@@ -26,7 +26,7 @@ class _Place(NamedTuple):
 
 
 class BucketDependencies:
-    """Follows the nodes of a replay's graph as they end, and selects those that a bucket needs.
+    """Follows the nodes of a retiming's graph as they end, and selects those that a bucket needs.
 
     *layout* is the entry `buckets` of the run's manifest, and is empty if there is none.
     """

@@ -13,7 +13,7 @@ _REQUIRED: Final = 0.45  # a third, and a margin for the error of the estimate
 _REQUIRED_OF_BOUND: Final = 0.5  # a bound misses new waits, such as those for a busy peer
 _REQUIRED_OF_PAIR: Final = 0.55
 # Allowances on the time that both variants save, whose errors could exceed a small gap.
-_REPLAY_ERROR: Final = 0.05
+_RETIMING_ERROR: Final = 0.05
 _BOUND_ERROR: Final = 0.2
 _LARGE_SAVING: Final = 0.35  # of a round, from which a part of the bottleneck is named too
 _CLOSE_BEHIND: Final = 0.15  # of a round; a hidden cause that takes over so soon is a limit too
@@ -27,8 +27,8 @@ def main_causes(slower: Split, faster: Split | None = None) -> tuple[str, ...]:
     would.
     """
     gap = slower.seconds - (faster.seconds if faster else 0.0)
-    is_replayed = all(run.is_replayed for run, _ in slower.traced)
-    threshold = _REQUIRED if faster or is_replayed else _REQUIRED_OF_BOUND
+    is_retimed = all(run.is_retimed for run, _ in slower.traced)
+    threshold = _REQUIRED if faster or is_retimed else _REQUIRED_OF_BOUND
 
     def closed(causes: tuple[str, ...]) -> float:
         """Estimate the fraction of the gap that closes without *causes* in both variants."""
@@ -39,7 +39,9 @@ def main_causes(slower: Split, faster: Split | None = None) -> tuple[str, ...]:
             other = min(other, healthy)
         remaining = slower.seconds_without(causes)
         if faster:
-            remaining += (_REPLAY_ERROR if is_replayed else _BOUND_ERROR) * (faster.seconds - other)
+            remaining += (_RETIMING_ERROR if is_retimed else _BOUND_ERROR) * (
+                faster.seconds - other
+            )
         return 1 - (remaining - other) / gap
 
     def excess(cause: str) -> float:
@@ -80,7 +82,7 @@ def bottlenecks(split: Split) -> tuple[str, ...]:
     causes = main_causes(split)
     if len(causes) < 2:
         return causes
-    exposed = tuple(cause for cause in causes if saving(cause, split) >= _REPLAY_ERROR)
+    exposed = tuple(cause for cause in causes if saving(cause, split) >= _RETIMING_ERROR)
     is_close = len(exposed) == 1 and saving(exposed[0], split) < _CLOSE_BEHIND
     return causes if is_close else exposed
 

@@ -32,9 +32,9 @@ _ROWS: Final = 6000  # maximum number of messages, and of activities, on one pag
 
 
 def choose(study: Study, groups: Sequence[Group]) -> tuple[list[Group], list[Group]]:
-    """Split the variants of one condition into those to replay and the others.
+    """Split the variants of one condition into those to play and the others.
 
-    The best variant is replayed if it can be drawn.
+    The best variant is played if it can be drawn.
     """
     drawable = [group for group in groups if can_be_watched(group.first)]
     shown = study.with_best(drawable[:STAGES], drawable)
@@ -80,7 +80,7 @@ def write(
     if start and max(ends) <= start:
         raise RunFolderError(
             f'{runs[0].folder}: The runs end by {quantity(max(ends) / 1e9, "seconds")}, so the '
-            f'replay cannot start at {quantity(since, "seconds")}. Choose an earlier start time.'
+            f'player cannot start at {quantity(since, "seconds")}. Choose an earlier start time.'
         )
     shortest = min((end for end in ends if end > start), default=start)  # some runs may have ended
     until = max(shortest, *firsts)  # so that the slowest run finishes a round
@@ -111,7 +111,7 @@ def _notes(scenes: Sequence[dict[str, Any]], left_out: Sequence[Group]) -> list[
     if left_out:
         notes.append(
             f'Not shown: {"; ".join(group.label for group in left_out)}. '
-            'To replay other runs, pass their folders to bosphorus watch.'
+            'To play other runs, pass their folders to bosphorus watch.'
         )
     if incomplete:
         notes.append(f'Only some messages were recorded for {", ".join(incomplete)}.')

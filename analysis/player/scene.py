@@ -57,7 +57,7 @@ def start_of(runs: Sequence[Run], rounds: int) -> float:
         return 0.0
     if rounds >= (most := max(map(len, ends))):
         raise RunFolderError(
-            f'{runs[0].folder}: The replay cannot start after round {rounds:,}, because the runs '
+            f'{runs[0].folder}: The player cannot start after round {rounds:,}, because the runs '
             f'have at most {plural(most, "round")}. Choose an earlier round.'
         )
     return min(int(times[rounds - 1]) for times in ends if len(times) > rounds) / 1e9

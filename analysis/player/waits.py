@@ -1,4 +1,4 @@
-"""What each node of a replay waits for, and which workers are slow. Times are in nanoseconds."""
+"""What each node in the player waits for, and which workers are slow. Times are in nanoseconds."""
 
 from __future__ import annotations
 

@@ -10,7 +10,7 @@ from typing import Any
 import numpy as np
 from numpy.typing import NDArray
 
-from bosphorus.simulator.collectives.rounds import Round, replay
+from bosphorus.simulator.collectives.rounds import Round, unroll
 from bosphorus.simulator.collectives.schedule import Schedule
 from bosphorus.simulator.diagnostics.errors import ScheduleError
 
@@ -76,10 +76,10 @@ def apply(
             f'apply: `values` must have shape ({schedule.ranks}, d) with one row per rank, '
             f'found shape {values.shape}.'
         )
-    replayed = (
+    combine = (
         _apply_one_by_one if values.shape[1] >= LONG_CHUNK * schedule.chunks else _apply_in_batches
     )
-    return replayed(schedule, values, reduction, corrupt, byzantine)
+    return combine(schedule, values, reduction, corrupt, byzantine)
 
 
 def _apply_one_by_one(
@@ -163,12 +163,12 @@ def _steps(schedule: Schedule) -> Iterable[list[Round]]:
 
     The result is cached for small schedules.
     """
-    return _cached_replay(schedule) if len(schedule) <= MAX_CACHED_ROWS else replay(schedule)
+    return _cached_rounds(schedule) if len(schedule) <= MAX_CACHED_ROWS else unroll(schedule)
 
 
 @lru_cache(maxsize=16)
-def _cached_replay(schedule: Schedule) -> list[list[Round]]:
-    return list(replay(schedule))
+def _cached_rounds(schedule: Schedule) -> list[list[Round]]:
+    return list(unroll(schedule))
 
 
 def _deliver(

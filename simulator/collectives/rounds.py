@@ -36,16 +36,16 @@ class Round(NamedTuple):
     reduce: NDArray[np.bool_]
 
 
-def replay(schedule: Schedule, first: int = 0, last: int | None = None) -> Iterator[list[Round]]:
+def unroll(schedule: Schedule, first: int = 0, last: int | None = None) -> Iterator[list[Round]]:
     """Yield the conflict-free batches of transfers (rounds) for each step of a schedule.
 
     Only the chunks from *first* to *last* - 1 are included. Chunks are independent, so a large
-    schedule can be replayed in blocks of chunks.
+    schedule can be unrolled in blocks of chunks.
 
     Parameters
     ----------
     schedule : Schedule
-        The schedule to replay.
+        The schedule to unroll.
     first, last : int
         The block of chunks; all by default.
 

@@ -1,6 +1,6 @@
 """Verify that a schedule correctly implements its collective operation.
 
-The schedule is replayed on bit sets that record which ranks have contributed to each chunk.
+The schedule is unrolled on bit sets that record which ranks have contributed to each chunk.
 """
 
 from __future__ import annotations
@@ -12,7 +12,7 @@ import numpy as np
 from numpy.typing import NDArray
 
 from bosphorus.simulator.collectives.ranks import Ranks
-from bosphorus.simulator.collectives.rounds import Round, replay
+from bosphorus.simulator.collectives.rounds import Round, unroll
 from bosphorus.simulator.collectives.schedule import Schedule
 from bosphorus.simulator.diagnostics.errors import ScheduleError
 
@@ -75,7 +75,7 @@ def verify(
 
     Notes
     -----
-    O(transfers x m / 64) time; memory is bounded, as chunks are replayed in blocks.
+    O(transfers x m / 64) time; memory is bounded, as chunks are unrolled in blocks.
 
     Examples
     --------
@@ -150,7 +150,7 @@ def _origins(schedule: Schedule, block: range) -> NDArray[np.int64]:
 
 
 def _blocks(schedule: Schedule) -> Iterator[range]:
-    """Yield the ranges of chunks that are replayed together."""
+    """Yield the ranges of chunks that are unrolled together."""
     ranks, chunks = schedule.ranks, schedule.chunks
     words = -(-ranks // 64)
     width = max(1, min(chunks, _BLOCK_WORDS // (ranks * words)))
@@ -159,15 +159,15 @@ def _blocks(schedule: Schedule) -> Iterator[range]:
 
 
 def _contributions(schedule: Schedule, block: range) -> Bits:
-    """Replay the schedule and return which ranks have contributed to each final chunk.
+    """Unroll the schedule and return which ranks have contributed to each final chunk.
 
-    Only the chunks in *block* are replayed. The result is an array of bit sets with shape (ranks *
+    Only the chunks in *block* are unrolled. The result is an array of bit sets with shape (ranks *
     len(block), words).
     """
     ranks, width = schedule.ranks, len(block)
     own = np.repeat(_singleton_sets(ranks), width, axis=0)
     held = own.copy()
-    for rounds in replay(schedule, block.start, block.stop):
+    for rounds in unroll(schedule, block.start, block.stop):
         # All rounds of a step must read the state from before the step.
         before = own if schedule.inputs else held.copy() if len(rounds) > 1 else held
         for transfers in rounds:

@@ -77,7 +77,7 @@ def json(rng: np.random.Generator | None = None, *, path: InputFile) -> Operatio
     if any(isinstance(node, dict) and TRACE_KEYS & node.keys() for node in content['nodes']):
         raise PlacementError(
             f'{path}: This file is an execution trace, not an operation graph. Use `training: '
-            '{execution_trace: ...}` to replay it.'
+            '{execution_trace: ...}` to execute it.'
         )
     nodes = [
         _Row(f'{path}: node {k}', _object(path, 'node', k, n))

@@ -1,4 +1,4 @@
-"""Generate the manual's pictures with the simulator: `make pictures only='report replay'`."""
+"""Generate the manual's pictures with the simulator: `make pictures only='report player'`."""
 
 import argparse
 import sys
@@ -49,7 +49,7 @@ SCREENSHOTS = {
     'quickstart': (screenshots.cropped_report, FOLDER / 'quickstart.png'),
     'report': (screenshots.annotated_report, FOLDER / 'report.png'),
     'paper-panels': (screenshots.paper_panels, FOLDER / 'paper-panels.png'),
-    'replay': (screenshots.replay, FOLDER / 'replay.png'),
+    'player': (screenshots.player, FOLDER / 'player.png'),
     **{
         name: (partial(screenshots.study_figures, *source), FOLDER / f'{name}.png')
         for name, source in STUDY_FIGURES.items()

@@ -1,4 +1,4 @@
-"""Screenshots of reports and of the replay. Each function takes a folder for runs."""
+"""Screenshots of reports and of the player. Each function takes a folder for runs."""
 
 import re
 import shutil
@@ -91,8 +91,8 @@ def paper_panels(runs):
     return Image.open(runs / 'panels.png').convert('RGB')
 
 
-def replay(runs):
-    """Return the replay, paused in the second round."""
+def player(runs):
+    """Return the player, paused in the second round."""
     page = _quickstart(runs).parent / 'report-data' / 'watch.html'
     return _screenshot(page, '', fragment='#1.6')
 

@@ -1,7 +1,7 @@
 """Decode Chakra's binary traces (.et): length-prefixed protobuf messages, optionally gzipped.
 
 The message types are declared here with the field numbers of Chakra's ``et_def.proto``, limited to
-the fields that a replay needs. Protobuf skips all others.
+the fields that a run needs. Protobuf skips all others.
 """
 
 from __future__ import annotations

@@ -46,7 +46,7 @@ class Transfer(NamedTuple):
 
 
 class RankPlan(NamedTuple):
-    """The replay plan of one rank: its trace, collective calls and point-to-point messages.
+    """The plan of one rank: its trace, collective calls and point-to-point messages.
 
     Attributes
     ----------
@@ -68,9 +68,9 @@ class RankPlan(NamedTuple):
 
 
 def read_ranks(path: str | Sequence[str], workers: int) -> list[RankPlan]:
-    """Read execution traces and build a replay plan for each worker.
+    """Read execution traces and build a plan for each worker.
 
-    There may be one trace that all workers replay, or one trace per rank.
+    There may be one trace that all workers execute, or one trace per rank.
 
     Parameters
     ----------
@@ -139,7 +139,7 @@ def _report_siblings(file: Path) -> None:
     match = RANK_FILE.fullmatch(file.name)
     if match and match['prefix'] and len(rank_files(file.with_name(match['prefix']))) > 1:
         warn(
-            f'{file.name}: All workers replay this one file. To use one file per rank, '
+            f'{file.name}: All workers execute this one file. To use one file per rank, '
             f'specify the prefix {match["prefix"]!r} or the folder.',
             kind='replicated_trace',
         )
@@ -181,7 +181,7 @@ def _successors(trace: ExecutionTrace, order: list[int]) -> list[list[int]]:
 
 
 def _shared_groups(file: str, trace: ExecutionTrace, workers: int) -> list[dict[str, Members]]:
-    """Return the process groups of each rank when all ranks replay the same trace."""
+    """Return the process groups of each rank when all ranks execute the same trace."""
     by_rank: list[dict[str, Members]] = [{} for _ in range(workers)]
     for name in dict.fromkeys(trace.group_names.values()):
         prefix = f'{Path(file).name}: Process group {name!r}'
@@ -360,7 +360,7 @@ def _match_messages(file: str, plans: list[RankPlan], *, shared: bool) -> None:
     name = Path(file).name
     if shared and sent:
         warn(
-            f'{name}: All workers replay this file. The peer of each send and receive is '
+            f'{name}: All workers execute this file. The peer of each send and receive is '
             "treated as an offset from the worker's own rank.",
             kind='replicated_trace',
         )

@@ -3,7 +3,7 @@
 A few calls change how the whole run behaves. For example, workers that call collectives recover
 from a crash by restarting the round together. An algorithm can declare these calls in advance with
 ``@algorithm(uses=...)``. Otherwise the runtime assumes that a feature is unused until it sees the
-first call. If that assumption has already affected the run, the run is replayed from the start, so
+first call. If that assumption has already affected the run, the run is restarted, so
 the result is always the one that the declared algorithm would give.
 """
 
@@ -100,7 +100,7 @@ class Findings(NamedTuple):
     relays: frozenset[int] = frozenset()  # servers that never update their model
 
 
-class ReplayNeededError(AlgorithmError, RestartError):
+class RestartNeededError(AlgorithmError, RestartError):
     """Raised to restart a run that relied on a wrong assumption about the algorithm.
 
     For example, a program may call a collective after the runtime has assumed that none does.
@@ -109,7 +109,7 @@ class ReplayNeededError(AlgorithmError, RestartError):
     _findings: Findings | None = None
 
     @classmethod
-    def of(cls, findings: Findings) -> ReplayNeededError:
+    def of(cls, findings: Findings) -> RestartNeededError:
         """Create an exception that passes the detected algorithm properties to the restart."""
         error = cls(
             'The run must be restarted because the algorithm made a call that it does not '
@@ -122,7 +122,7 @@ class ReplayNeededError(AlgorithmError, RestartError):
     @property
     def findings(self) -> Findings:
         """The algorithm properties detected so far, to be reused when the run restarts."""
-        if self._findings is None and isinstance(self.__cause__, ReplayNeededError):
+        if self._findings is None and isinstance(self.__cause__, RestartNeededError):
             return self.__cause__.findings  # SimPy re-raises a copy, without attributes
         return self._findings or Findings()
 
@@ -189,11 +189,11 @@ class Usage:
             return
         self.features.update(features)
         if not self._assumed_unused.isdisjoint(features):
-            self.replay()
+            self.restart()
         for feature in features:
             for listener in self._listeners.pop(feature, ()):
                 listener()
 
-    def replay(self, relays: Iterable[int] = ()) -> NoReturn:
+    def restart(self, relays: Iterable[int] = ()) -> NoReturn:
         """Restart the run from the beginning with the algorithm properties detected so far."""
-        raise ReplayNeededError.of(Findings(frozenset(self.features), self.relays.union(relays)))
+        raise RestartNeededError.of(Findings(frozenset(self.features), self.relays.union(relays)))

@@ -77,7 +77,7 @@ class DivergenceTrace(Monitor):
             self._warn()
         elif self._experiment.can_restart and flops <= MAX_REPEATED_FLOPS:
             self._usage.observe('divergence')
-            self._usage.replay()
+            self._usage.restart()
 
     def _warn(self) -> None:
         cause = f'by round {self._board.rounds:,}, before any program sent a non-finite value'

@@ -44,9 +44,9 @@ def split(folder, algorithm='ring', latency='20 ms', link=(), buckets=(), learni
 
 @pytest.mark.parametrize('messaging', [None, 'eager', 'rendezvous'])
 @pytest.mark.parametrize('algorithm', ['ring', 'tree'])
-def test_the_replay_agrees_with_reruns(tmp_path, algorithm, messaging):
+def test_the_retiming_agrees_with_reruns(tmp_path, algorithm, messaging):
     run = split(tmp_path / 'run', algorithm, messaging=messaging)
-    assert run.is_replayed
+    assert run.is_retimed
     changes = {'latency': {'latency': '0 s'}, 'bandwidth': {'link': {'bandwidth': '1000 Gb/s'}}}
     for cause, change in changes.items():
         rerun = split(tmp_path / cause, algorithm, messaging=messaging, **change)
@@ -90,11 +90,11 @@ def test_the_causes_hold_with_buckets(tmp_path, messaging, buckets, model, laten
         'bandwidth': {'link': {'bandwidth': '1000 Gb/s'}},
         'compute': {'device': {'step_time': '1 us'}},
     }
-    replayed = {cause: run.remaining(frozenset({cause})) * run.seconds for cause in changes}
+    retimed = {cause: run.remaining(frozenset({cause})) * run.seconds for cause in changes}
     rerun = {
         cause: split(tmp_path / cause, **settings | changes[cause]).seconds for cause in changes
     }
-    assert replayed == pytest.approx(rerun, rel=0.1)
+    assert retimed == pytest.approx(rerun, rel=0.1)
 
 
 def test_a_notice_counts_as_latency(tmp_path):

@@ -329,7 +329,7 @@ def test_causes_that_mask_each_other_are_both_named(simulate):
     assert sentence(study).endswith("slow worker 0 and the bandwidth of the server's link.")
 
 
-def test_a_replay_of_gossip_without_its_slow_worker_matches_a_rerun(simulate):
+def test_a_retiming_of_gossip_without_its_slow_worker_matches_a_rerun(simulate):
     variants = {'equal': {}, 'uneven': {'cluster': slow_worker(5)}}
     study = simulate(training={'gossip': {'protocol': 'epidemic'}}, variants=variants)
     equal, uneven = map(split_rounds, study.groups)

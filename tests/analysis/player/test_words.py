@@ -1,4 +1,4 @@
-"""In a real browser, the replay's words about every node agree with the trace at many times."""
+"""In a real browser, the player's words about every node agree with the trace at many times."""
 
 import json
 import re
@@ -94,7 +94,7 @@ def runs(tmp_path_factory):
 @pytest.fixture(scope='module')
 def seen(runs, drive, tmp_path_factory):
     groups = [group([run])[0] for run in runs]
-    out = tmp_path_factory.mktemp('replay') / 'watch.html'
+    out = tmp_path_factory.mktemp('player') / 'watch.html'
     page = write(groups, out, report='../a report.html')
     return drive(page, DRIVER, '--window-size=1280,800', fragment='#0')
 
@@ -189,7 +189,7 @@ def test_arrow_keys_move_the_slider_in_small_steps_and_enter_pins_a_node(seen):
     assert seen['pinned'] == [True, False]
 
 
-def test_the_replay_has_the_winner_and_names_the_variants_left_out(tmp_path):
+def test_the_player_has_the_winner_and_names_the_variants_left_out(tmp_path):
     names = ['master_worker', 'all_to_all_reduce', 'tree', 'round_robin', 'butterfly', 'ring']
     scenario = {
         'name': 'many',

@@ -40,7 +40,7 @@ def test_the_page_is_written_into_the_folder_of_the_run(place):
 
 
 @pytest.mark.slow
-def test_a_sweep_is_replayed_under_the_condition_of_its_report(tmp_path):
+def test_a_sweep_is_played_under_the_condition_of_its_report(tmp_path):
     file = tmp_path / 'sweep.yaml'
     file.write_text(
         f'{SCENARIO}variants: {{server: {{}}, ring: {{training: all_reduce}}}}\n'
@@ -97,7 +97,7 @@ def long_run(tmp_path_factory):
 
 
 @pytest.mark.parametrize('by_round', [True, False])
-def test_the_replay_starts_at_a_round_or_a_time(long_run, by_round):
+def test_the_player_starts_at_a_round_or_a_time(long_run, by_round):
     ends = [round(1e9 * end) for end in round_ends(long_run)]
     since = '25 rounds' if by_round else f'{ends[24]}ns'
     result = CliRunner().invoke(main, ['watch', str(long_run.folder), '--since', since])

@@ -15,7 +15,7 @@ from bosphorus.plugin import RoundOptions, Server, algorithm, federated
 from bosphorus.simulator.registry import KINDS
 from bosphorus.simulator.signatures.guard import STRICT_VARIABLE, warn_on_failure
 from bosphorus.simulator.training.basics.journal.journal import CannotResumeError
-from bosphorus.simulator.training.basics.usage import ReplayNeededError
+from bosphorus.simulator.training.basics.usage import RestartNeededError
 
 pytestmark = pytest.mark.slow
 
@@ -161,7 +161,7 @@ def test_the_failure_is_an_error_in_their_subprocesses():
 
 
 @pytest.mark.usefixtures('lenient')
-@pytest.mark.parametrize('request_type', [CannotResumeError, ReplayNeededError, KeyboardInterrupt])
+@pytest.mark.parametrize('request_type', [CannotResumeError, RestartNeededError, KeyboardInterrupt])
 def test_a_request_to_restart_or_stop_is_not_a_failure(request_type):
     with pytest.raises(request_type), warn_on_failure('check'):
         raise request_type('Now.')

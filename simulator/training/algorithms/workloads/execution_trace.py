@@ -1,4 +1,4 @@
-"""Replay the execution trace of a real program on the scenario's cluster, without learning."""
+"""Run the execution trace of a real program on the scenario's cluster, without learning."""
 
 from __future__ import annotations
 
@@ -58,7 +58,7 @@ def collective_schedule(
 def predict(
     info: RunInfo, *, path: str | list[str], all_reduce: Choice, repeat: int = 1
 ) -> dict[str, float]:
-    """Predict the total traffic and the compute time of a trace replay.
+    """Predict the total traffic and the compute time of a trace.
 
     The compute time is that of the busiest host thread or GPU stream on any worker.
     """
@@ -94,7 +94,7 @@ def execution_trace(
     all_reduce: Annotated[Choice, ALL_REDUCES] = ALL_REDUCES.choice('ring'),
     repeat: Annotated[int, Ge(1), Le(100_000)] = 1,
 ) -> dict[str, Any]:
-    """Replay a Chakra execution trace (.et or JSON) on the simulated cluster.
+    """Run a Chakra execution trace (.et or JSON) on the simulated cluster.
 
     An operation starts when its data dependencies have finished. It takes its measured time or, if
     there is none, the time for its ``num_ops`` at the device's speed. Stragglers slow down both.
@@ -108,7 +108,7 @@ def execution_trace(
     Parameters
     ----------
     path : str or list of str
-        A single trace file that all workers replay. For one trace per rank, specify their folder,
+        A single trace file that all workers execute. For one trace per rank, specify their folder,
         their prefix (``run`` for ``run.0.et``, ``run.1.et``, ...), or a list of files in rank
         order.
     all_reduce : collective
@@ -127,11 +127,11 @@ def execution_trace(
         `mlcommons/chakra` at 0c82a08, `schema/protobuf/et_def.proto`, for the file format only.
     """
     plans = read_ranks(path, len(experiment.workers))
-    replay = _Replay(experiment, plans, all_reduce)
-    replay.run(replay.executions(repeat))
+    trace = _TraceRun(experiment, plans, all_reduce)
+    trace.run(trace.executions(repeat))
     busy = experiment.cluster.fabric.devices['busy'][experiment.workers]
     metrics = {
-        'seconds': float(np.mean(replay.makespans)) if replay.makespans else None,
+        'seconds': float(np.mean(trace.makespans)) if trace.makespans else None,
         'operations': max(len(plan.trace.graph) for plan in plans),
         'collectives': max(len(plan.trace.collectives) for plan in plans),
     }
@@ -149,8 +149,8 @@ def _busiest_queue(plan: RankPlan, seconds: Floats) -> tuple[str, float]:
     return str(names[totals.argmax()]), float(totals.max())
 
 
-class _Replay(Executions):
-    """Executor that replays every rank's trace on the simulated cluster."""
+class _TraceRun(Executions):
+    """Executes every rank's trace on the simulated cluster."""
 
     def __init__(self, experiment: Experiment, plans: list[RankPlan], all_reduce: Choice):
         super().__init__(experiment, experiment.workers)
@@ -177,7 +177,7 @@ class _Replay(Executions):
         cluster.diagnoses.append(lambda: self._mailbox.diagnosis())  # noqa: PLW0108 - it is replaced
 
     def begin(self, step: int) -> Event:
-        """Start replaying the trace on all ranks.
+        """Start executing the trace on all ranks.
 
         Each attempt has its own mailbox, so messages from aborted attempts are ignored.
         """

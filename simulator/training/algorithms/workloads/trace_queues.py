@@ -1,4 +1,4 @@
-"""Device queues and point-to-point messaging for execution trace replay."""
+"""Device queues and point-to-point messaging for execution traces."""
 
 from __future__ import annotations
 
@@ -115,7 +115,7 @@ class DeviceQueues:
 
 
 class Mailbox:
-    """A tracker for point-to-point messages during a trace replay.
+    """A tracker for point-to-point messages in a trace.
 
     The send and the receive operation both finish when the message arrives.
     """

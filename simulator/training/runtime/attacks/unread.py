@@ -69,7 +69,7 @@ class UnreadTraining:
 
     def _restart(self) -> None:
         self._usage.features.add('unread_training')
-        self._usage.replay()
+        self._usage.restart()
 
 
 def ignores_own(party: Attackers) -> bool:

@@ -89,7 +89,7 @@ def test_a_late_first_collective_gives_the_result_of_the_declared_algorithm(simu
     assert_same_run(simulate(algorithm(averages_every_other_round), **sections), declared)
 
 
-def test_an_undisturbed_run_is_not_replayed(simulate):
+def test_an_undisturbed_run_is_not_restarted(simulate):
     starts = []
 
     @algorithm

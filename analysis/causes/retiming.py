@@ -1,7 +1,7 @@
-"""Replay the first rounds of a synchronous run without some causes of their duration.
+"""Retime the first rounds of a synchronous run without some causes of their duration.
 
 The critical path overstates what removing a cause saves, because another path then becomes
-critical. A replay keeps all dependencies. The traces do not record them, so they are inferred: a
+critical. A retiming keeps all dependencies. The traces do not record them, so they are inferred: a
 device needs what it received before it acts, except for messages of other rounds and those that
 overlap its gradient computation.
 """
@@ -247,7 +247,7 @@ class _Link:
         return self._time + (served - self.served) * len(self.messages), index
 
 
-class Replay:
+class Retiming:
     """The *tasks* of a run from time 0 until the *end* of round number *rounds*, in nanoseconds."""
 
     def __init__(
