@@ -126,7 +126,7 @@ clean:
 	find . -name runs -prune -o -name __pycache__ -type d -prune -exec rm -rf {} +
 
 # Steps of the targets above.
-.PHONY: .bounds .ruff .mypy .imports .kernel .doctest .test-dependencies
+.PHONY: .links .bounds .ruff .mypy .imports .kernel .doctest .test-dependencies
 
 .test-dependencies: .kernel $(VENV)/.ready-docs $(VENV)/.ready-torch $(VENV)/.ready-trackers
 
@@ -138,10 +138,14 @@ clean:
 	$(BIN)/ruff check .
 	$(BIN)/ruff format --check .
 
-.mypy: $(READY)
+.links:
+	@test -d bosphorus/simulator || { echo "This clone has files in place of the links in bosphorus/, so the checks would skip the source."; \
+		echo "Run: git config core.symlinks true && rm bosphorus/simulator bosphorus/analysis bosphorus/topologies && git checkout bosphorus"; exit 1; }
+
+.mypy: .links $(READY)
 	$(BIN)/mypy
 
-.imports: $(READY)
+.imports: .links $(READY)
 	$(BIN)/lint-imports
 
 # Compile the kernel once, instead of in each test process. This is a no-op if the cache is current.

@@ -38,12 +38,6 @@ class Alias:
     alternative : str, optional
         A key that can be set instead, such as `path` for `name`. An override of either key removes
         the other.
-    implies : mapping of str to mapping, optional
-        For a component, the options that some of its synonyms set unless the scenario does.
-    implies_on_gpus : mapping of str to mapping, optional
-        The same for options that are set only on GPU nodes, and if vectors are summed in transit.
-    implies_messaging : mapping of str to str, optional
-        The `cluster.messaging` that some synonyms default to under TCP without GPUs.
 
     Examples
     --------
@@ -51,18 +45,7 @@ class Alias:
     ('learning_rate',)
     """
 
-    def __init__(
-        self,
-        *synonyms: str,
-        parts: tuple[str, ...] = (),
-        alternative: str = '',
-        implies: Mapping[str, Mapping[str, Any]] | None = None,
-        implies_on_gpus: Mapping[str, Mapping[str, Any]] | None = None,
-        implies_messaging: Mapping[str, str] | None = None,
-    ):
-        self.implies = implies or {}
-        self.implies_on_gpus = implies_on_gpus or {}
-        self.implies_messaging = implies_messaging or {}
+    def __init__(self, *synonyms: str, parts: tuple[str, ...] = (), alternative: str = ''):
         self.parts = parts
         self.alternative = alternative
         self.names = synonyms

@@ -22,12 +22,8 @@ def categories() -> dict[str, list[str]]:
 
 
 def all_names() -> list[str]:
-    """Return the categories, their components, and the aliases that imply options, like `ddp`."""
-    names = [*CATALOGUES]
-    for catalogue in CATALOGUES.values():
-        for name in catalogue:
-            names += [name, *catalogue.entry(name).given.alias.implies]
-    return names
+    """Return the categories and their components."""
+    return [*CATALOGUES, *(name for catalogue in CATALOGUES.values() for name in catalogue)]
 
 
 def components(category: str) -> dict[str, Record]:

@@ -8,6 +8,7 @@ that it wraps, because all of them count the same Byzantine inputs.
 from __future__ import annotations
 
 from collections.abc import Iterator, Mapping, Sequence
+from itertools import pairwise
 from typing import NamedTuple
 
 from bosphorus.simulator.keys.document import Node, node_of
@@ -123,6 +124,32 @@ def _find_gaps(tree: Node, path: Sequence[str], shape: Shape) -> list[Gap]:
                 node = node_of(_written_default(shape.default(place[-1])), tree.mark)
             shape = shape.at(part)
     return gaps
+
+
+def named_default(
+    tree: Node, path: Sequence[str], shape: Shape | None = None
+) -> tuple[list[str], Node] | None:
+    """Return the place and the value of a default with options, which *path* names in *tree*.
+
+    Examples
+    --------
+    >>> place, node = named_default(Node({}), 'training.diloco.outer_optimizer.sgd.lr'.split('.'))
+    >>> place[-1], node.plain()['sgd']['nesterov']
+    ('outer_optimizer', True)
+    """
+    shape = shape or scenario_shape()
+    place: list[str] = []
+    node = tree
+    for key, name in pairwise(path):
+        place.append(shape.standard(key))
+        node, default = _child(node, place[-1], shape), shape.default(place[-1])
+        shape = shape.at(key)
+        if node.value is None and isinstance(default, Choice):
+            # A stored scenario shows a shorthand, such as `nesterov`, in its expanded form.
+            for choice in default, default.expanded:
+                if choice.given and choice.key == shape.standard(name):
+                    return place, node_of(_written_default(choice), tree.mark)
+    return None
 
 
 def full_path(tree: Node, path: Sequence[str], shape: Shape | None = None) -> list[str]:

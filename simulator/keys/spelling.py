@@ -3,57 +3,14 @@
 from __future__ import annotations
 
 import re
-from collections.abc import Iterable, Iterator, Mapping, Sequence
-from dataclasses import dataclass, field, replace
+from collections.abc import Iterable, Iterator, Sequence
+from dataclasses import replace
 from functools import cache, reduce
-from typing import Any, NamedTuple
+from typing import Any
 
 from bosphorus.simulator.keys.document import Node
 from bosphorus.simulator.keys.schema import ScenarioFile
 from bosphorus.simulator.signatures import Shape
-
-
-@dataclass(frozen=True, slots=True)
-class Implied(Node):
-    """An option that follows from a component's alias, such as `buckets: auto` from `ddp`.
-
-    An option that follows only on GPU nodes is null, and has its value there in *on_gpus*.
-    """
-
-    on_gpus: Any = None
-
-
-@dataclass(frozen=True, slots=True)
-class LibraryOptions(Node):
-    """The options of a component whose *alias* implies defaults, as `ddp` does buckets and gloo."""
-
-    cpu_messaging: str = ''
-    alias: str = ''
-    implied: Mapping[str, Implied] = field(default_factory=dict)
-
-    def with_resets(self) -> LibraryOptions:
-        """Return the options with the alias's default in place of each written null."""
-        resets = {
-            key: replace(self.implied[key], merging='replace')
-            for key, option in self.value.items()
-            if key in self.implied and option.value is None and not isinstance(option, Implied)
-        }
-        return replace(self, value=self.value | resets)
-
-
-class AliasDefaults(NamedTuple):
-    """The defaults that the alias of a run's algorithm implies on some clusters.
-
-    Attributes
-    ----------
-    on_gpus : mapping
-        The training options on GPU nodes.
-    cpu_messaging : str
-        The `cluster.messaging` under TCP without GPUs, or ''.
-    """
-
-    on_gpus: Mapping[str, Any]
-    cpu_messaging: str = ''
 
 
 @cache
@@ -87,7 +44,6 @@ def standardize_names(node: Node, shape: Shape) -> Node:
     """
     if node.merging != 'path' and shape.is_single_item(node.value):
         node = replace(node, value=[node])
-    node = _with_implied_options(node, shape)
     if isinstance(node.value, list):
         items = [standardize_names(item, shape.at(index)) for index, item in enumerate(node.value)]
         return replace(node, value=items)
@@ -98,57 +54,6 @@ def standardize_names(node: Node, shape: Shape) -> Node:
     if isinstance(node.value, str):
         return replace(node, value=shape.standard_value(node.value))
     return node
-
-
-def _with_implied_options(node: Node, shape: Shape) -> Node:
-    """Write out the options that the alias of a component implies, before that alias is lost."""
-    is_name = isinstance(node.value, str)
-    selected = {node.value: Node({}, node.mark, node.mark)} if is_name else node.value
-    if shape.catalogue is None or not isinstance(selected, dict) or len(selected) != 1:
-        return node
-    [(name, options)] = selected.items()
-    implied = shape.catalogue.implied_options(name)
-    if not implied or not isinstance(options.value, dict | None):
-        return node
-    written = {key: Implied(value, options.mark, options.key) for key, value in implied.items()}
-    for key, value in shape.catalogue.implied_options(name, on_gpus=True).items():
-        written[key] = Implied(None, options.mark, options.key, value)
-    values = {**written, **(options.value or {})}
-    messaging = shape.catalogue.implied_messaging(name)
-    if options.value is None:  # null resets all options
-        options = replace(options, merging='replace')
-    options = LibraryOptions(
-        values, options.mark, options.key, messaging, name, written, merging=options.merging
-    ).with_resets()
-    return replace(node, value={name: options})
-
-
-def with_aliases(node: Node) -> Any:
-    """Return *node* as plain data, with an alias such as `ddp` in place of what it implies."""
-    if isinstance(node, Implied):
-        return None  # the null that restored it
-    if not isinstance(node.value, dict):
-        return node.plain()
-    return {
-        child.alias if isinstance(child, LibraryOptions) else key: with_aliases(child)
-        for key, child in node.value.items()
-        if not isinstance(child, Implied) or child.merging == 'replace'
-    }
-
-
-def alias_defaults(tree: Node) -> AliasDefaults:
-    """Return the defaults that the alias of a run's algorithm implies, such as `ddp` does."""
-    training = tree.value.get('training')
-    components = training.value.values() if training and isinstance(training.value, dict) else ()
-    on_gpus = {
-        key: option.on_gpus
-        for component in components
-        if isinstance(component.value, dict)
-        for key, option in component.value.items()
-        if isinstance(option, Implied) and option.on_gpus is not None
-    }
-    libraries = (node.cpu_messaging for node in components if isinstance(node, LibraryOptions))
-    return AliasDefaults(on_gpus, next(libraries, ''))
 
 
 def standard_path(path: Sequence[str]) -> list[str]:

@@ -106,6 +106,16 @@ def installed_files(python):
     }
 
 
+def test_lint_fails_with_its_remedy_in_a_clone_without_links(repository, tmp_path):
+    call('git', 'clone', '-c', 'core.symlinks=false', repository, 'windows', cwd=tmp_path)
+    make = ['make', '--file', ROOT / 'Makefile']
+    options = {'cwd': tmp_path / 'windows', 'capture_output': True, 'text': True}
+    failed = subprocess.run([*make, 'lint'], check=False, **options)
+    assert failed.returncode
+    call('sh', '-c', failed.stdout.partition('Run: ')[2].splitlines()[0], cwd=options['cwd'])
+    assert subprocess.run([*make, '.links'], check=False, **options).returncode == 0
+
+
 def test_wheel_and_git_installs_are_equal_and_work_beside_a_users_files(
     repository, install, tmp_path
 ):

@@ -10,15 +10,16 @@ GROUPS = {
     'running and reporting': (
         '#eceff3',
         {
-            'cli': (4.6, 8),
-            'api': (3.8, 7.1),
-            'contracts': (2.2, 7.1),
-            'sweep': (3, 6.2),
-            'runner': (3, 5.4),
-            'resume': (3, 4.6),
-            'scenario': (3, 3.8),
-            'tracking': (5.1, 4.6),
-            'analysis': (6.2, 5.4),
+            'cli': (4.6, 10),
+            'api': (3.8, 9.2),
+            'contracts': (2.2, 9.2),
+            'sweep': (3, 8.2),
+            'runner': (3, 7.3),
+            'resume': (3, 6.4),
+            'scenario': (3, 5.55),
+            'assembly': (3, 4.7),
+            'keys': (3, 3.85),
+            'analysis': (6.2, 7.3),
         },
     ),
     'the math: no clock': (
@@ -45,7 +46,7 @@ GROUPS = {
 def architecture(_runs):
     """Draw the packages and their imports, except those that follow from a chain of imports."""
     positions = {name: xy for _, members in GROUPS.values() for name, xy in members.items()}
-    figure = Figure(figsize=(8.5, 7), layout='constrained')
+    figure = Figure(figsize=(8.5, 8), layout='constrained')
     ax = figure.subplots()
     boxes = {}
     for label, (color, members) in GROUPS.items():
@@ -57,7 +58,7 @@ def architecture(_runs):
         ends = {'patchA': boxes[source].get_bbox_patch(), 'patchB': boxes[target].get_bbox_patch()}
         arrow = {'arrowstyle': '-|>', 'color': MUTED, **ends}
         ax.annotate('', positions[target], positions[source], arrowprops=arrow)
-    ax.set(xlim=(-0.6, 6.8), ylim=(-1.4, 8.4))
+    ax.set(xlim=(-0.6, 6.8), ylim=(-1.4, 10.4))
     ax.set_axis_off()
     ax.legend(loc='upper left')
     return figure

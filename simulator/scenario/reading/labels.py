@@ -8,7 +8,7 @@ from typing import Any
 
 from bosphorus.simulator.keys.document import Node
 from bosphorus.simulator.keys.short_keys import full_path
-from bosphorus.simulator.keys.spelling import Implied, scenario_shape, shape_at, standardize_names
+from bosphorus.simulator.keys.spelling import scenario_shape, shape_at, standardize_names
 from bosphorus.simulator.registry import CATALOGUES
 from bosphorus.simulator.scenario.reading.list_items import addresses_item, items_of, positions
 from bosphorus.simulator.scenario.reading.merge import long_form, nest_node, null_keys
@@ -69,7 +69,7 @@ def in_effect(path: Sequence[str], node: Node, later: Iterable[Change]) -> Node 
 
 def _remainder(base: Node, over: Node, shape: Shape, default: object = None) -> Node | None:
     """Return *base*, in its own spelling, without the values that *over* replaces."""
-    if isinstance(over, Implied) or over.merging == 'default':
+    if over.merging == 'default':
         return base
     if over.merging == 'path' and base.merging != 'path' and _reaches_into(base, over, shape):
         return _remaining_items(base, over, shape.at(0))

@@ -66,7 +66,7 @@ def servers():
 
     damped = {'parameter_server': {'sync': {'asp': {'damped': True}}}}
     for workers in (4, 30):
-        change = replace('training.server.policies', 'ClockRule', zhang)
+        change = replace('training.algorithms.server.policies', 'ClockRule', zhang)
         learning = {'model': 'linear', 'optimizer': {'sgd': {'lr': 0.5}}}
         setting = {'workers': workers, 'servers': 1, 'rounds': 40, 'learning': learning}
         compare(f'asp, {workers}', damped, change, **setting)
@@ -140,7 +140,9 @@ def federated():
         'optimizer': {'sgd': {'lr': 0.02, 'momentum': 0.9}},
     }
     change = replace(
-        'training.federated.drift_correction', 'effective_steps', lambda _, steps, __: steps
+        'training.algorithms.federated.drift_correction',
+        'effective_steps',
+        lambda _, steps, __: steps,
     )
     setting = {'workers': 10, 'servers': 1, 'rounds': 20, 'learning': learning}
     compare('scaffold', {'scaffold': {'local_steps': 20}}, change, **setting)

@@ -37,15 +37,15 @@ STEPS_AFTER_A_RUN = [
     'scenario.checks.run_checks.warn_about_schedule',
     'scenario.checks.run_checks.warn_of_nominal_rates',
     'scenario.checks.run_checks.transport_summary',
-    'training.adversary.Adversary.warn_of_harmless_defaults',
-    'training.diagnosis.after_run.tolerance_warnings',
-    'training.diagnosis.overbooking.Overbooking.round_counted',
-    'training.diagnosis.split_overlay.SplitOverlay.after_scoring',
-    'training.diagnosis.split_overlay.SplitOverlay.warnings',
+    'training.basics.adversary.Adversary.warn_of_harmless_defaults',
+    'training.diagnoses.after_run.tolerance_warnings',
+    'training.measurement.cluster.overbooking.Overbooking.round_counted',
+    'training.diagnoses.split_overlay.SplitOverlay.after_scoring',
+    'training.diagnoses.split_overlay.SplitOverlay.warnings',
     'training.declaration.run._attack_warnings',
-    'training.runtime.runtime.ineffective_options',
-    'training.runtime.runtime.summarize_inputs',
-    'training.runtime.scoring.step_size.StepSize.result',
+    'training.diagnoses.during_run.ineffective_options',
+    'training.diagnoses.during_run.summarize_inputs',
+    'training.measurement.updates.step_size.StepSize.result',
 ]
 
 

@@ -197,7 +197,7 @@ def test_null_restores_the_defaults_of_ddp(base):
 
 
 @pytest.mark.parametrize('option', [{'buckets': 3}, {'algorithm': 'tree'}])
-@pytest.mark.parametrize('prefix', ['training', 'training.ddp', 'training.all_reduce'])
+@pytest.mark.parametrize('prefix', ['training', 'training.ddp'])
 def test_a_dotted_null_restores_the_defaults_of_ddp(prefix, option):
     key = f'{prefix}.{next(iter(option))}'
     scenario = {'cluster': cluster(), 'training': {'ddp': option}, **TIMING}

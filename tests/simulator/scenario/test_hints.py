@@ -228,7 +228,7 @@ def test_the_noise_multiplier_of_an_algorithm_belongs_in_its_privacy_section():
 def test_every_name_synonym_leads_to_a_component_or_a_loss():
     names = {name for catalogue in CATALOGUES.values() for name in catalogue}
     targets = {name for targets in NAME_SYNONYMS.values() for name in targets}
-    assert targets - names == {'squared_error', 'cross_entropy', 'ddp'}  # ddp is an alias
+    assert targets - names == {'squared_error', 'cross_entropy'}
 
 
 def test_all_valid_names_are_listed():

@@ -144,7 +144,7 @@ def test_the_links_choose_the_transport_and_messaging_follows(cluster, expected)
         (trained(star(), variants={'a': {'training': {'all_reduce': {'buckets': 2}}}}), [SOCKETS]),
         (trained(star(), variants={'a': {'training': {'ddp': {'buckets': 2}}}}), [GLOO]),
         (trained(star(), vary={'training': [{'all_reduce': {'buckets': 2}}]}), [SOCKETS]),
-        (trained(star(), vary={'training.all_reduce.buckets': [1, 2]}), [GLOO, GLOO]),
+        (trained(star(), vary={'training.buckets': [1, 2]}), [GLOO, GLOO]),
     ],
 )
 def test_only_ddp_without_gpus_is_gloo(scenario, expected):

@@ -10,7 +10,6 @@ from bosphorus.simulator.diagnostics.messages import no_effect
 from bosphorus.simulator.diagnostics.notices import warn
 from bosphorus.simulator.keys.document import Node
 from bosphorus.simulator.keys.schema import Scenario
-from bosphorus.simulator.keys.spelling import Implied
 from bosphorus.simulator.registry import ALL_REDUCES
 from bosphorus.simulator.signatures import Choice
 from bosphorus.simulator.training import RunInfo
@@ -82,8 +81,7 @@ def _selections(training: Choice) -> Iterator[tuple[str, Choice, Settings]]:
 
 def _has_key(section: Node, key: str) -> bool:
     children = section.value if isinstance(section.value, dict) else {}
-    written = {name: child for name, child in children.items() if not isinstance(child, Implied)}
-    return key in written or any(_has_key(child, key) for child in written.values())
+    return key in children or any(_has_key(child, key) for child in children.values())
 
 
 def _message(

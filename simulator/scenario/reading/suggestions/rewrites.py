@@ -14,7 +14,7 @@ from typing import Any, NamedTuple
 from pydantic import TypeAdapter
 
 from bosphorus.simulator.keys.document import Node, Place, node_of, parse
-from bosphorus.simulator.keys.spelling import shape_at, split_key, with_aliases
+from bosphorus.simulator.keys.spelling import shape_at, split_key
 from bosphorus.simulator.registry import CATALOGUES
 from bosphorus.simulator.scenario.reading.list_items import (
     child_or_default,
@@ -95,7 +95,7 @@ def _selections(
     shape, parent, value = shape_at(section), tree.trail(section)[-1], unknown[key]
     matches: list[tuple[Slot, str, Any, tuple[str, ...]]] = []
     for slot in slots_of(shape, key):
-        if (name := _name_to_write(key, slot)) and _is_switch(value, slot):
+        if (name := slot.catalogue.resolve(key)) and _is_switch(value, slot):
             matches.append((slot, name, value, ()))
         elif name := _named_by_value(key, parent.value[key], slot, parent):
             options = next(iter(value.values())) if isinstance(value, dict) else None
@@ -112,11 +112,6 @@ def _selections(
     yield Rewrite(section, slot.key, line, (key, *own), reason, destination)
 
 
-def _name_to_write(word: str, slot: Slot) -> str | None:
-    """Return the standard name of a component, or its alias if that implies options."""
-    return word if slot.catalogue.implied_options(word) else slot.catalogue.resolve(word)
-
-
 def _is_switch(value: Any, slot: Slot) -> bool:
     """Return whether *value* turns a component on or off, or holds its options."""
     return value is True or isinstance(value, dict) or (value is False and slot.is_list)
@@ -130,7 +125,7 @@ def _named_by_value(key: str, node: Node, slot: Slot, parent: Node) -> str | Non
         return None
     word = item_name(node)
     candidates = (word, *NAME_SYNONYMS.get(word.lower(), ()))
-    name = next(filter(None, (_name_to_write(text, slot) for text in candidates)), None)
+    name = next(filter(None, map(slot.catalogue.resolve, candidates)), None)
     is_similar = slot.key[:4] in {part[:4] for part in words(key)}
     if name is None or is_similar:
         return name
@@ -152,7 +147,7 @@ def _selected(parent: Node, slot: Slot, shape: Shape) -> list[Node]:
 
 def _with_component(selected: list[Node], slot: Slot, name: str, options: Any) -> Any:
     """Return a key's value with a component added, updated or, if *options* is false, removed."""
-    items, names = [*map(with_aliases, selected)], [*map(item_name, selected)]
+    items, names = [*map(Node.plain, selected)], [*map(item_name, selected)]
     standard = slot.catalogue.resolve(name) or name
     index = names.index(standard) if standard in names else len(items)
     earlier = next((item for item in items[index : index + 1] if isinstance(item, dict)), {})
@@ -234,7 +229,7 @@ def _nested(tree: Node, section: Place, key: str, value: Any) -> Iterator[Rewrit
         return
     first, mark = shape.standard(first), tree.trail(section)[-1].mark
     own = nest_node(rest, node_of(value, mark), mark)
-    line = with_aliases(merge(tree.at((*section, first)) or Node(None), own, shape.at(first)))
+    line = merge(tree.at((*section, first)) or Node(None), own, shape.at(first)).plain()
     reason = 'Dotted keys work only in `vary`, `search` and `--set`.'
     yield Rewrite(section, first, line, (key,), reason)
 
