@@ -14,7 +14,8 @@ def ring_bytes(problem):
     return ROUNDS * 2 * (problem.n - 1) * problem.model_bytes
 
 
-@covers('training', 'all_reduce')
+@covers('training', 'all_reduce', 'ddp')
+@pytest.mark.parametrize('name', ['all_reduce', 'ddp'])
 @pytest.mark.parametrize(
     ('setting', 'options'),
     [
@@ -24,10 +25,10 @@ def ring_bytes(problem):
         (ADAMW, {'worker_momentum': 0.5}),
     ],
 )
-def test_synchronous_sgd_matches_its_reference_loop(simulate, setting, options):
+def test_synchronous_sgd_matches_its_reference_loop(simulate, name, setting, options):
     """Goyal et al. 2017, equation 2."""
     problem = Problem()
-    run = simulate(problem, {'all_reduce': options}, setting, cluster=UNEVEN)
+    run = simulate(problem, {name: options}, setting, cluster=UNEVEN)
     beta = options.get('worker_momentum', 0)
     step = setting.optimizer()
 
