@@ -26,12 +26,12 @@ from bosphorus.simulator.training.algorithms.gossip.waiting import (
     spare_senders,
     warn_of_lost_models,
 )
+from bosphorus.simulator.training.basics.lagging import warn_if_lagging
 from bosphorus.simulator.training.basics.overlays.mixing import steps_first
 from bosphorus.simulator.training.basics.overlays.neighbors import no_spectral_gap
 from bosphorus.simulator.training.basics.overlays.weights import Weighting
 from bosphorus.simulator.training.diagnoses.untuned import record_default_step
 from bosphorus.simulator.training.runtime import Node, Programs, Steps
-from bosphorus.simulator.training.runtime.combine.lagging import warn_if_lagging
 from bosphorus.simulator.units import Seconds
 
 Duration = Annotated[Seconds, Gt(0)] | None

@@ -12,10 +12,10 @@ from collections.abc import Container
 from typing import NamedTuple
 
 from bosphorus.simulator.diagnostics.notices import warn
+from bosphorus.simulator.training.basics.lagging import warn_if_lagging
 from bosphorus.simulator.training.lazy.vectors import Vector
 from bosphorus.simulator.training.nodes.messages import Message, first_vector
 from bosphorus.simulator.training.nodes.state import NodeState
-from bosphorus.simulator.training.runtime.combine.lagging import warn_if_lagging
 from bosphorus.simulator.training.runtime.messaging.channel import Channel
 
 

@@ -19,8 +19,11 @@ PACKAGE = 'bosphorus.simulator.training.runtime'
 RUNTIME = [path for path in (TRAINING / 'runtime').rglob('*.py') if path.stem != '__init__']
 ALGORITHMS = [
     *(TRAINING / 'algorithms').glob('*.py'),
-    TRAINING / 'gossip' / 'protocols.py',
-    TRAINING / 'gossip' / 'pairwise.py',
+    TRAINING / 'algorithms' / 'server' / 'parameter_server.py',
+    *(
+        TRAINING / 'algorithms' / 'gossip' / name
+        for name in ('algorithm.py', 'protocols.py', 'pairwise.py')
+    ),
 ]
 MEMBERS = {name for name in dir(Node) if not name.startswith('_')}
 
