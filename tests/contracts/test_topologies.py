@@ -5,8 +5,9 @@ import pytest
 
 from bosphorus.simulator.contracts.cluster import TOPOLOGY
 from bosphorus.simulator.registry import TOPOLOGIES
-from bosphorus.topologies.mixing import host_graph, max_degree, metropolis, spectral_gap
+from bosphorus.topologies.mixing import host_graph, spectral_gap
 from bosphorus.topologies.order import ring_order
+from tests.topologies.weights import max_degree, metropolis
 
 WORKERS, SERVERS = 15, 1  # together a power of two
 

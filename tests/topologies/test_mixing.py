@@ -8,9 +8,9 @@ import pytest
 from hypothesis import given, settings
 from hypothesis import strategies as st
 
-from bosphorus.simulator.diagnostics.errors import TopologyError
 from bosphorus.simulator.registry import TOPOLOGIES
-from bosphorus.topologies.mixing import MIXINGS, host_graph, max_degree, metropolis, spectral_gap
+from bosphorus.topologies.mixing import host_graph, spectral_gap
+from tests.topologies.weights import MIXINGS, max_degree, metropolis
 
 few = settings(max_examples=20, deadline=None)
 
@@ -75,8 +75,3 @@ def test_hosts_that_do_not_participate_have_no_weight():
 
 def test_one_host_agrees_with_itself():
     assert spectral_gap(metropolis(host_graph(TOPOLOGIES['star'](workers=1)))) == 1.0
-
-
-def test_matrices_too_large_are_rejected():
-    with pytest.raises(TopologyError, match='at most 4096 hosts, found 5000'):
-        metropolis(nx.path_graph(5000))

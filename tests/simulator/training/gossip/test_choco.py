@@ -8,7 +8,7 @@ from bosphorus.simulator.compression import compose_stages
 from bosphorus.simulator.registry import COMPRESSORS
 from bosphorus.simulator.training import Every
 from bosphorus.simulator.training.basics.overlays.consensus import default_consensus_step
-from bosphorus.topologies.mixing import metropolis
+from tests.topologies.weights import metropolis
 
 TOP = [{'top_k': {'count': 2}}]
 

@@ -3,7 +3,8 @@
 import numpy as np
 import pytest
 
-from bosphorus.topologies.mixing import MIXINGS, host_graph, spectral_gap
+from bosphorus.topologies.mixing import host_graph, spectral_gap
+from tests.topologies.weights import MIXINGS
 
 GRAPHS = [
     ('ring', {'workers': 7}),
