@@ -81,3 +81,9 @@ def test_only_an_unavailable_locked_version_falls_back_to_the_newest(error, trie
 def test_every_mutant_applies_to_the_current_source():
     mutants = runpy.run_path(str(ROOT / 'tests' / 'mutants.py'))
     assert [*filter(None, map(mutants['outdated'], mutants['listed']([])))] == []
+
+
+def test_every_mutant_names_tests_that_exist():
+    mutants = runpy.run_path(str(ROOT / 'tests' / 'mutants.py'))['listed']([])
+    paths = {test.partition('::')[0] for mutant in mutants for test in mutant.tests}
+    assert {path for path in paths if path[0] != '-' and not (ROOT / path).exists()} == set()

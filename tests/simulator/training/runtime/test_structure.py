@@ -3,6 +3,7 @@
 import ast
 import tomllib
 from graphlib import TopologicalSorter
+from itertools import chain
 from pathlib import Path
 
 import pytest
@@ -96,6 +97,7 @@ def test_a_cost_model_decides_the_time_of_every_step(make_experiment):
 
 
 def test_only_the_cost_model_charges_devices():
-    for path in RUNTIME:
+    below = [(TRAINING / layer).rglob('*.py') for layer in ('lazy', 'nodes', 'measurement')]
+    for path in chain(RUNTIME, *below):
         calls = {getattr(call.func, 'attr', None) for call in walk(path, ast.Call)}
         assert path.stem == 'costs' or calls.isdisjoint({'work', 'seconds'}), path
