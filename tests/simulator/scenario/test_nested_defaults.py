@@ -4,6 +4,7 @@ import json
 
 import pytest
 
+from bosphorus.simulator.diagnostics.errors import ScenarioError
 from bosphorus.simulator.keys.document import Mark, Node, node_of
 from bosphorus.simulator.keys.spelling import scenario_shape
 from bosphorus.simulator.scenario import load_text
@@ -73,6 +74,19 @@ def outer_optimizer(changes, *sets):
 def test_the_outer_rate_of_diloco_keeps_nesterov_momentum(changes, sets):
     found = outer_optimizer(changes, *sets)
     assert (found['lr'], found['momentum'], found['nesterov']) == (0.3, 0.9, True)
+
+
+@pytest.mark.parametrize('key', [KEY, 'training.outer_optimizer.lr'])
+def test_a_null_rate_keeps_nesterov_momentum(key):
+    assert outer_optimizer({}, f'{key}=null') == outer_optimizer({})
+
+
+def test_zero_outer_momentum_is_refused_with_the_way_to_get_it():
+    options = KEY.removesuffix('.lr')
+    with pytest.raises(ScenarioError, match='`nesterov: false`'):
+        outer_optimizer({}, f'{options}.momentum=0')
+    found = outer_optimizer({}, f'{options}.momentum=0', f'{options}.nesterov=false')
+    assert (found['lr'], found['momentum']) == (0.7, 0)
 
 
 def test_a_key_of_a_variant_edits_the_optimizer_that_the_file_has_written():

@@ -310,7 +310,9 @@ def on_long_links(**sections):
     'mistake',
     [
         {'training': 'ddp', 'training.ddp.timeout': '1 s'},
+        {'training': 'ddp', 'training.all_reduce.timeout': '1 s'},
         {'training': 'ddp', 'ddp': {'timeout': '1 s'}},
+        {'training': 'ddp', 'all_reduce': {'timeout': '1 s'}},
         {'ddp': {'timeout': '1 s'}},
     ],
 )

@@ -22,7 +22,7 @@ from bosphorus.simulator.scenario.reading.list_items import (
     items_of,
     list_path,
 )
-from bosphorus.simulator.scenario.reading.merge import merge, nest_node
+from bosphorus.simulator.scenario.reading.merge import merge, nest_node, selected_variant
 from bosphorus.simulator.scenario.reading.suggestions.slots import Slot, slots_of, words
 from bosphorus.simulator.signatures import Choice, Shape
 from bosphorus.simulator.signatures.synonyms import NAME_SYNONYMS
@@ -96,6 +96,8 @@ def _selections(
     matches: list[tuple[Slot, str, Any, tuple[str, ...]]] = []
     for slot in slots_of(shape, key):
         if (name := slot.catalogue.resolve(key)) and _is_switch(value, slot):
+            if isinstance(value, dict):  # options for `all_reduce` must not replace `ddp`
+                name = selected_variant(parent, name) or name
             matches.append((slot, name, value, ()))
         elif name := _named_by_value(key, parent.value[key], slot, parent):
             options = next(iter(value.values())) if isinstance(value, dict) else None
@@ -153,8 +155,6 @@ def _with_component(selected: list[Node], slot: Slot, name: str, options: Any) -
     earlier = next((item for item in items[index : index + 1] if isinstance(item, dict)), {})
     layers = [layer for layer in (*earlier.values(), options) if isinstance(layer, dict)]
     merged = {key: value for layer in layers for key, value in layer.items()}
-    if name == standard and isinstance(options, dict):  # more options keep an earlier alias
-        name = next(iter(earlier), name)
     component = {name: merged} if merged else name
     items[index : index + 1] = [] if options is False else [component]
     return items if slot.is_list else component
@@ -227,8 +227,10 @@ def _nested(tree: Node, section: Place, key: str, value: Any) -> Iterator[Rewrit
     shape = shape_at(section)
     if not rest or shape.standard(first) not in shape.names or list_path([first, *rest], shape):
         return
-    first, mark = shape.standard(first), tree.trail(section)[-1].mark
-    own = nest_node(rest, node_of(value, mark), mark)
+    first, parent = shape.standard(first), tree.trail(section)[-1]
+    if first == 'training':
+        rest[0] = selected_variant(parent, rest[0]) or rest[0]
+    own = nest_node(rest, node_of(value, parent.mark), parent.mark)
     line = merge(tree.at((*section, first)) or Node(None), own, shape.at(first)).plain()
     reason = 'Dotted keys work only in `vary`, `search` and `--set`.'
     yield Rewrite(section, first, line, (key,), reason)
