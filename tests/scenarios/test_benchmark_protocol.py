@@ -140,6 +140,11 @@ def test_the_caption_states_the_protocol(run, tmp_path):
     assert r'\_' not in caption
 
 
+def test_the_caption_spells_ddp_as_its_paper_does(run, tmp_path):
+    run(SMALL, 'training=ddp', 'cluster.topology.star.servers=0')
+    assert 'Training: DDP' in describe_protocol(Study.of(load(tmp_path / 'runs')).runs)
+
+
 def test_the_caption_states_what_strengthens_an_attack(run, tmp_path):
     training = 'training={fedavg: {local_steps: 2, aggregation: median}}'
     run(SMALL, training, 'adversary.workers.lr=0.7')
