@@ -109,7 +109,7 @@ def as_name(text: str) -> str:
 Name: TypeAlias = Annotated[str, AfterValidator(as_name)]
 Seed: TypeAlias = Annotated[int, Ge(0), Le(2**63 - 1)]
 KeptModel: TypeAlias = Annotated[str, FileName(of_run=True)]
-"""The path of a checkpoint that a run has saved; see `scenario.build.model_files`."""
+"""The path of a checkpoint that a run has saved; see `assembly.model_files`."""
 
 
 class Link(Section):

@@ -20,7 +20,7 @@ One invariant keeps them from going back in time: statistics never count against
 *outdate* them, in a sum or in a model. A stale gradient is not outdated, because its batch is new:
 it takes its step from the model's estimate, whatever terms it has. Another worker's stale update is
 new too, and is all that an asynchronous server has. If a worker loses its own batches to one, the
-run warns. What these rules cannot decide is measured by `diagnosis.stale_statistics`.
+run warns. What these rules cannot decide is measured by `diagnoses.stale_statistics`.
 """
 
 from __future__ import annotations

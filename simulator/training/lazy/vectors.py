@@ -246,7 +246,7 @@ class Vector(NotAnArray):
     result: Any = None
     derived: dict[Any, Any] | None = None  # weak cache of the vectors derived from it
     serial: int = UNTRACKED  # its number in the run's journal, if a replay can skip it
-    steps: float = 0.0  # the total weight of the gradients in it; see `scoring.step_size`
+    steps: float = 0.0  # the total weight of the gradients in it; see `StepSize`
     marker: Any = None  # for a result of `compressed` or `exact`; see `messaging.markers`
     origin: Origin | None = None  # the messages from which a receiver can compute it, if any
     layout: Layout | None = None  # for data, or for the entries that a mask has selected

@@ -94,10 +94,8 @@ def _program_frames() -> list[FrameType]:
     frame = inspect.currentframe()
     while frame is not None:
         module = frame.f_globals.get('__name__', '')
-        if module.startswith(
-            'bosphorus.simulator.training.runtime.execution.'
-        ):  # it runs the programs
-            break
+        if module.startswith('bosphorus.simulator.training.runtime.execution.'):
+            break  # it runs the programs
         if not module.startswith('bosphorus.simulator.'):
             frames.append(frame)
         elif not frames and not module.startswith('bosphorus.simulator.training.runtime.'):
