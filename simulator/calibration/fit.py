@@ -191,19 +191,15 @@ class Fit(NamedTuple):
 
 
 def fit_step_times(
-    rows: Sequence[TrainingRow],
-    prior: DeviceProfile,
-    *,
-    links: bool = True,
-    fixed: Collection[str] = (),
+    rows: Sequence[TrainingRow], prior: DeviceProfile, *, fixed: Collection[str] = ()
 ) -> Fit:
     """Fit the compute constants of a device profile to measured step times.
 
-    If *links* is true, the link constants are fitted too, except those in *fixed*. A first fit uses
-    the closed-form estimate. A second fit corrects each row by the ratio of the simulated to the
-    estimated time, so that the constants match the simulator.
+    The link constants are fitted too, except those in *fixed*. A first fit uses the closed-form
+    estimate. A second fit corrects each row by the ratio of the simulated to the estimated time, so
+    that the constants match the simulator.
     """
-    bounds = {**COMPUTE, **_used_features(rows, prior), **(LINKS if links else {})}
+    bounds = {**COMPUTE, **_used_features(rows, prior), **LINKS}
     bounds = {name: bound for name, bound in bounds.items() if name not in fixed}
     targets = np.array([row.step_seconds for row in rows], float)
 

@@ -91,9 +91,7 @@ def sections(text: str | None) -> dict[str, str]:
     return result
 
 
-def docstring(
-    text: str | None, *, skip: Collection[str] = (), options: Collection[str] = ()
-) -> str:
+def docstring(text: str | None, *, skip: Collection[str] = ()) -> str:
     """Convert a NumPy-style docstring to Markdown.
 
     Parameters
@@ -101,13 +99,11 @@ def docstring(
     text : str or None
     skip : collection of str
         Titles of sections to omit.
-    options : collection of str
-        Parameters to omit, because they are documented in a table.
     """
     blocks = []
     for title, body in sections(text).items():
         if title in _LISTS:
-            content = _definition_list(body, options)
+            content = _definition_list(body)
         elif title == 'References':
             citations = re.split(r'\n(?=\.\. \[)|\n\s*\n', body.strip())
             content = '\n'.join(f'- {inline(item.removeprefix(".. "))}' for item in citations)
@@ -130,12 +126,10 @@ def definitions(body: str) -> Iterator[tuple[str, str, str]]:
             yield names, inline(kind), inline(description)
 
 
-def _definition_list(body: str, omitted: Collection[str]) -> str:
+def _definition_list(body: str) -> str:
     """Convert the entries of a docstring section to a Markdown list."""
     lines = []
     for names, kind, description in definitions(body):
-        if all(name.strip().rstrip('_') in omitted for name in names.split(',')):
-            continue
         line = f'- `{names}`' + (f' ({kind})' if kind else '')
         lines.append(line + (f': {description}' if description else ''))
     return '\n'.join(lines)

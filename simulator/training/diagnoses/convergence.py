@@ -2,16 +2,12 @@
 
 from __future__ import annotations
 
-from typing import TYPE_CHECKING
-
 from bosphorus.simulator.diagnostics.notices import warn
 from bosphorus.simulator.learning import Learning
 from bosphorus.simulator.learning.data.text import unknown
 from bosphorus.simulator.learning.data.token_files import is_unread
 from bosphorus.simulator.learning.models.ngram import Ngram
-
-if TYPE_CHECKING:
-    from bosphorus.simulator.training.measurement.progress.scoreboard import Scoreboard
+from bosphorus.simulator.training.measurement.progress.scoreboard import Scoreboard
 
 MAX_SURPLUS = 0.1  # fraction of the samples in all batches that may be repeats without a warning
 

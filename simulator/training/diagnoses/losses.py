@@ -3,14 +3,11 @@
 from __future__ import annotations
 
 from collections.abc import Iterator, Mapping
-from typing import TYPE_CHECKING
 
 from bosphorus.simulator.diagnostics.messages import Diagnostic
 from bosphorus.simulator.training.measurement.cluster.losses import LossLog
 from bosphorus.simulator.training.measurement.progress.scoreboard import Scoreboard
-
-if TYPE_CHECKING:
-    from bosphorus.simulator.training.runtime.messaging.inbox import Inbox
+from bosphorus.simulator.training.runtime.messaging.inbox import Inbox
 
 # A wait counts if it spans this many rounds and this fraction of the run. A shorter one may be
 # ordinary, and changes the result little.

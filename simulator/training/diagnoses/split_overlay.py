@@ -3,14 +3,11 @@
 from __future__ import annotations
 
 from collections.abc import Callable, Iterable, Iterator, Sequence
-from typing import TYPE_CHECKING
 
 from bosphorus.simulator.diagnostics.messages import Diagnostic
+from bosphorus.simulator.training.lazy.vectors import Contribution
 from bosphorus.simulator.training.measurement.monitors import Monitor
-
-if TYPE_CHECKING:
-    from bosphorus.simulator.training.lazy.vectors import Contribution
-    from bosphorus.simulator.training.runtime.runtime import Runtime
+from bosphorus.simulator.training.runtime.runtime import Runtime
 
 # Peers make up for a short split, as under churn. Without a timeout, it lasts at most two rounds.
 MIN_ROUNDS = 3

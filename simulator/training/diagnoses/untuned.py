@@ -3,14 +3,12 @@
 from __future__ import annotations
 
 from enum import auto
-from typing import TYPE_CHECKING, Any
+from typing import Any
 
 from bosphorus.simulator.diagnostics.notices import warn
 from bosphorus.simulator.training.diagnoses.finished_run import FinishedRun
 from bosphorus.simulator.training.measurement.tallies import Tally, reads
-
-if TYPE_CHECKING:
-    from bosphorus.simulator.training.runtime import Node
+from bosphorus.simulator.training.runtime import Node
 
 MIN_UNTUNED_STEP = 0.5
 

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Iterator
-from typing import TYPE_CHECKING, Literal, NamedTuple
+from typing import Literal, NamedTuple
 
 import numpy as np
 
@@ -12,15 +12,13 @@ from bosphorus.simulator.cluster.devices.profile import DeviceProfile
 from bosphorus.simulator.learning.profiles.architecture import Architecture
 from bosphorus.simulator.results.measures import PLAN_ERROR
 from bosphorus.simulator.training.basics.footprint.memory import LOW_PRECISION_SAVINGS
+from bosphorus.simulator.training.basics.gpus.deployment import Deployment
 from bosphorus.simulator.training.basics.gpus.gpu_memory import (
     avoidable_bytes,
     peak_memory,
     stage_memory,
 )
 from bosphorus.simulator.training.basics.gpus.plan import ParallelPlan
-
-if TYPE_CHECKING:
-    from bosphorus.simulator.training.basics.gpus.deployment import Deployment
 
 MemoryVerdict = Literal['fits', 'marginal', 'does not fit']
 

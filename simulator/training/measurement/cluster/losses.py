@@ -5,14 +5,11 @@ from __future__ import annotations
 from collections import Counter
 from collections.abc import Hashable
 from enum import auto
-from typing import TYPE_CHECKING
 
 from bosphorus.simulator.training.measurement.counters import Counters
 from bosphorus.simulator.training.measurement.progress.scoreboard import Scoreboard
 from bosphorus.simulator.training.measurement.tallies import Tally
-
-if TYPE_CHECKING:
-    from bosphorus.simulator.training.nodes.messages import Message
+from bosphorus.simulator.training.nodes.messages import Message
 
 
 class Losses(Tally):

@@ -4,15 +4,13 @@ from __future__ import annotations
 
 from collections.abc import Collection
 from enum import auto
-from typing import TYPE_CHECKING, Any
+from typing import Any
 
+from bosphorus.simulator.cluster.cluster import Cluster
 from bosphorus.simulator.results.unequal_terms import Absence
+from bosphorus.simulator.training.basics.options import Settings
 from bosphorus.simulator.training.measurement.tallies import Tally
-
-if TYPE_CHECKING:
-    from bosphorus.simulator.cluster.cluster import Cluster
-    from bosphorus.simulator.training.basics.options import Settings
-    from bosphorus.simulator.training.nodes.state import NodeState, Roster
+from bosphorus.simulator.training.nodes.state import NodeState, Roster
 
 
 class AbsenceLog:
