@@ -10,11 +10,12 @@ GROUPS = {
     'running and reporting': (
         '#eceff3',
         {
-            'cli': (4.6, 10),
-            'api': (3.8, 9.2),
-            'contracts': (2.2, 9.2),
-            'sweep': (3, 8.2),
-            'runner': (3, 7.3),
+            'cli': (3, 9.8),
+            'api': (4.6, 9.8),
+            'contracts': (2.2, 8.5),
+            'launch': (3.8, 8.5),
+            'runner': (2.2, 7.3),
+            'sweep': (3.8, 7.3),
             'resume': (3, 6.4),
             'scenario': (3, 5.55),
             'assembly': (3, 4.7),
