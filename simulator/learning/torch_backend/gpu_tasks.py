@@ -8,10 +8,7 @@ from collections.abc import Callable, Iterator
 from contextlib import ExitStack, contextmanager
 from typing import Literal, TypeVar
 
-from bosphorus.simulator.diagnostics.device_errors import (
-    is_out_of_gpu_memory,
-    lacks_deterministic_kernel,
-)
+from bosphorus.simulator.diagnostics.device_errors import lacks_deterministic_kernel
 from bosphorus.simulator.diagnostics.notices import warn
 from bosphorus.simulator.learning.torch_backend.device import Device
 from bosphorus.simulator.learning.torch_backend.seeding import GLOBAL_STATE
@@ -41,8 +38,6 @@ class GpuTasks:
     ----------
     varying : set of str
         The purposes for which an operator has lacked a deterministic kernel.
-    release : callable, optional
-        Frees memory that only serves speed. It is called once, when no vector is left to move.
     """
 
     def __init__(
@@ -52,7 +47,6 @@ class GpuTasks:
         self._shared_variables = shared_variables
         self._is_recurrent = is_recurrent
         self.varying = set[Purpose]()
-        self.release: Callable[[], None] | None = None
 
     def run(self, purpose: Purpose, task: Callable[[], Result]) -> Result:
         """Return the result of *task*."""
@@ -70,10 +64,8 @@ class GpuTasks:
                 before.restore()
 
     def _removes_cause(self, purpose: Purpose, error: Exception) -> bool:
-        if is_out_of_gpu_memory(error):
-            return self._makes_room(error)
         if purpose in self.varying or not lacks_deterministic_kernel(error):
-            return False
+            return self._device.memory is not None and self._device.memory.make_room(error)
         self.varying.add(purpose)
         return True
 
@@ -86,14 +78,6 @@ class GpuTasks:
                 'or replace the operators that `torch.use_deterministic_algorithms` lists.',
                 kind='not_deterministic',
             )
-
-    def _makes_room(self, error: Exception) -> bool:
-        if self._device.memory is not None and self._device.memory.make_room(error):
-            return True
-        release, self.release = self.release, None
-        if release is not None:
-            release()
-        return release is not None
 
     @contextmanager
     def _settings(self, *, is_deterministic: bool) -> Iterator[None]:

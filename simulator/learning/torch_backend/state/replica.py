@@ -12,7 +12,6 @@ from bosphorus.simulator.host.torch_internals import (
     BUFFERS,
     GRADIENT_HOOKS,
     add_to_each,
-    copy_to_each,
     data_address,
     replace_values,
 )
@@ -76,7 +75,6 @@ class Replica:
             view.copy_(leaf.detach())
             leaf.data, leaf.grad = view, None
         self._statistics = [(*self._slot(name), array) for name, array in statistics.items()]
-        self._sizes = [place.stop - place.start for place, _ in statistics.values()]
 
     def track(self, shared: Collection[int] = (), *, has_state: bool = False) -> None:
         """Take the module's state as the initial one, except the objects with *shared* ids.
@@ -108,18 +106,10 @@ class Replica:
         self.reattach()
         self._device.upload_model(parameters, self.vector)
         if self._statistics:
-            self.set_statistics(self._device.floats(statistics))
-
-    def set_statistics(self, values: Tensor) -> None:
-        """Set the running statistics from a flat tensor."""
-        targets, sources = [], []
-        parts = values.split(self._sizes) if self._sizes else ()
-        for (buffers, name, (_, shape)), part in zip(self._statistics, parts, strict=True):
-            targets.append(buffer := buffers[name])
-            source = part if len(shape) == 1 else part.view(shape)
-            sources.append(source if buffer.is_floating_point() else source.round())
-        with self._device.torch.no_grad():
-            copy_to_each(targets, sources)
+            values = self._device.tensor(np.asarray(statistics, np.float32))
+            for buffers, name, (place, shape) in self._statistics:
+                buffer, part = buffers[name], values[place].view(shape)
+                buffer.detach().copy_(part if buffer.is_floating_point() else part.round())
 
     def set_gradients(self, gradient: Tensor, missing: Collection[int]) -> None:
         """Give the parameters views of a flat *gradient*, except those with *missing* indices."""
@@ -158,12 +148,10 @@ class Replica:
 
     def statistics(self) -> Floats:
         """Return the current running statistics."""
-        return self._device.array(self.statistics_tensor()) if self._statistics else _NO_STATISTICS
-
-    def statistics_tensor(self) -> Tensor:
-        """Return the current running statistics as a new flat tensor."""
-        parts = [buffers[name].flatten() for buffers, name, _ in self._statistics]
-        return self._device.torch.cat(parts).detach().float() if parts else self.vector.new_empty(0)
+        parts = [buffers[name].detach().flatten() for buffers, name, _ in self._statistics]
+        if not parts:
+            return _NO_STATISTICS
+        return self._device.array(self._device.torch.cat(parts).float())
 
     def _slot(self, name: str) -> tuple[dict[str, Tensor], str]:
         """Return the dictionary and the key of a buffer, which a module may replace."""
