@@ -4,8 +4,7 @@ from __future__ import annotations
 
 import sys
 from collections import OrderedDict
-from collections.abc import Callable, Iterator
-from contextlib import contextmanager
+from collections.abc import Callable
 from functools import cache
 from types import SimpleNamespace
 from typing import Any, TypeAlias, TypeVar
@@ -85,7 +84,6 @@ class DeviceMemory:
         self._used = 0
         self._sizes = OrderedDict[ref[Storage], int]()
         self._freed: list[ref[Storage]] = []
-        self._is_holding = False
 
     def admit(self, storage: Storage) -> None:
         """Count a storage as the most recently used one, and make room for it."""
@@ -98,20 +96,10 @@ class DeviceMemory:
         self._used += size
         self._evict(spared=1)
 
-    @contextmanager
-    def holding(self) -> Iterator[None]:
-        """Download nothing in a `with` block, in which other streams may still write to arrays."""
-        self._is_holding = True
-        try:
-            yield
-        finally:
-            self._is_holding = False
-        self._evict()
-
     def make_room(self, error: BaseException) -> bool:
         """Halve the arrays' share of a full GPU, and return whether *error* is worth a retry."""
         self._forget_freed()
-        if self._is_holding or not (self._used and is_out_of_gpu_memory(error)):
+        if not (self._used and is_out_of_gpu_memory(error)):
             return False
         self.budget = self._used // 2
         self._evict()
@@ -133,7 +121,7 @@ class DeviceMemory:
 
     def _evict(self, spared: int = 0) -> None:
         self._forget_freed()
-        while self._used > self.budget and len(self._sizes) > spared and not self._is_holding:
+        while self._used > self.budget and len(self._sizes) > spared:
             key, size = self._sizes.popitem(last=False)
             self._used -= size
             if (storage := key()) is not None:
