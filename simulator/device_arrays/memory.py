@@ -96,23 +96,19 @@ class DeviceMemory:
         self._used += size
         self._evict(spared=1)
 
-    def make_room(self, error: BaseException) -> bool:
-        """Halve the arrays' share of a full GPU, and return whether *error* is worth a retry."""
-        self._forget_freed()
-        if not (self._used and is_out_of_gpu_memory(error)):
-            return False
-        self.budget = self._used // 2
-        self._evict()
-        return True
-
     def retrying(self, compute: Callable[..., Result], *arguments: Any) -> Result:
-        """Call *compute*, which must be repeatable, until it fits or no array is left to move."""
+        """Call *compute*, which must be repeatable. Halve the budget whenever the GPU is full."""
+        is_last = False
         while True:
             try:
                 return compute(*arguments)
-            except RuntimeError as error:
-                if not self.make_room(error):
+            except Exception as error:  # an error of the product may have PyTorch's as its cause
+                self._forget_freed()
+                if is_last or not (self._used and is_out_of_gpu_memory(error)):
                     raise
+            self.budget = self._used // 2
+            self._evict()
+            is_last = not self._used  # *compute* uploads its operands again, so some always remain
 
     def upload(self, array: NDArray[Any]) -> Tensor:
         """Return a new tensor with the values of *array*."""

@@ -6,6 +6,7 @@ import os
 import warnings
 from collections.abc import Callable, Iterator
 from contextlib import ExitStack, contextmanager
+from itertools import count
 from typing import Literal, TypeVar
 
 from bosphorus.simulator.diagnostics.device_errors import lacks_deterministic_kernel
@@ -53,21 +54,21 @@ class GpuTasks:
         if not self._device.is_gpu:
             return task()
         before = self._shared_variables and self._shared_variables()
-        while True:
-            try:
-                with self._settings(is_deterministic=purpose not in self.varying):
-                    return task()
-            except Exception as error:  # an error of the product may have PyTorch's as its cause
-                if not self._removes_cause(purpose, error):
-                    raise
-            if before:
-                before.restore()
+        repeats = count()
 
-    def _removes_cause(self, purpose: Purpose, error: Exception) -> bool:
-        if purpose in self.varying or not lacks_deterministic_kernel(error):
-            return self._device.memory is not None and self._device.memory.make_room(error)
+        def attempt() -> Result:
+            if next(repeats) and before:
+                before.restore()
+            with self._settings(is_deterministic=purpose not in self.varying):
+                return task()
+
+        try:
+            return self._device.retrying(attempt)
+        except Exception as error:  # an error of the product may have PyTorch's as its cause
+            if purpose in self.varying or not lacks_deterministic_kernel(error):
+                raise
         self.varying.add(purpose)
-        return True
+        return self._device.retrying(attempt)
 
     def warn_if_varying(self) -> None:
         """Warn after a run. The first task may be a trial, whose warnings are dropped."""

@@ -59,6 +59,10 @@ def optimizer(name, **options):
     return {'learning': {'optimizer': {name: {'lr': 0.01, **options}}}}
 
 
+def torch_adam(module):
+    return torch.optim.Adam(module.parameters(), lr=0.01, **SMOOTH)
+
+
 SMOOTH = {'eps': 1e-3}  # otherwise the rounding of a gradient near zero decides a whole step
 FRAGMENTS = {'inner_steps': 4, 'fragments': 2}
 PORTED = {
@@ -79,6 +83,7 @@ PORTED = {
         name: {'training': 'ddp'} | optimizer(name, **SMOOTH)
         for name in ('adam', 'adamw', 'adagrad', 'rmsprop', 'yogi')
     },
+    'torch.optim': server() | {'learning': {'optimizer': torch_adam}},
     'local adamw': local('fedavg') | optimizer('adamw', **SMOOTH),
     'built-in network': server()
     | {'learning': {'model': {'mlp': {'hidden': [WIDTH, WIDTH]}}, 'backend': 'torch'}},
@@ -114,11 +119,11 @@ def scenario(work, rounds=3):
 def run(tmp_path_factory, gpu):
     """Return the final parameters of a scenario."""
 
-    def run(content, device=gpu):
+    def run(content, device=gpu, **options):
         out = tmp_path_factory.mktemp('runs')
         with warnings.catch_warnings(action='ignore', category=bosphorus.BosphorusWarning):
             results = bosphorus.run(
-                content | {'resume': False}, out=out, device=device, progress=False
+                content | {'resume': False}, out=out, device=device, progress=False, **options
             )
         with np.load(results.folders[0] / 'model.npz') as arrays:
             parts = [arrays[name].ravel() for name in sorted(arrays)]
@@ -232,7 +237,14 @@ def test_a_small_budget_changes_no_bit(run, monkeypatch, name):
 
 @pytest.mark.parametrize(
     ('name', 'operation'),
-    [('median', 'gelu'), ('scaffold', 'gelu'), ('median', 'minimum'), ('top_k', 'topk')],
+    [
+        ('median', 'gelu'),
+        ('scaffold', 'gelu'),
+        ('median', 'minimum'),
+        ('top_k', 'topk'),
+        ('built-in network', 'baddbmm'),
+        ('torch.optim', 'lerp'),
+    ],
 )
 def test_vectors_leave_a_full_gpu(run, monkeypatch, traffic, name, operation):
     from tests import standin_device
@@ -246,7 +258,7 @@ def test_vectors_leave_a_full_gpu(run, monkeypatch, traffic, name, operation):
     monkeypatch.setattr(standin_device, 'check_devices', allocate)
     content, failing = scenario(PORTED[name], rounds=4), -1
     traffic.clear()
-    expected, downloaded, failing = run(content), traffic['downloaded'], traffic['calls'] // 2
+    expected, downloaded, failing = run(content), traffic['downloaded'], traffic['calls'] * 2 // 3
     traffic.clear()
     np.testing.assert_array_equal(run(content), expected)
     assert traffic['calls'] > failing > 0 and traffic['downloaded'] > downloaded
@@ -292,3 +304,19 @@ def reading(node):
 def test_a_plug_in_gets_numpy_arrays(run, work):
     content = scenario(work | {'servers': int(work['training'] is not reading)})
     np.testing.assert_allclose(run(content), run(content, 'cpu'), rtol=1e-4, atol=2e-6)
+
+
+def test_a_step_that_never_fits_ends_the_run(run, monkeypatch, traffic):
+    from tests import standin_device
+
+    def allocate(called, *_):
+        if called.overloadpacket.__name__ == 'topk':
+            traffic['failures'] += 1
+            assert traffic['failures'] < 50, 'It is repeated forever.'
+            raise torch.OutOfMemoryError('CUDA out of memory. Tried to allocate 2.00 GiB.')
+
+    monkeypatch.setattr(standin_device, 'check_devices', allocate)
+    traffic.clear()
+    with pytest.raises(Exception, match='out of memory'):
+        run(scenario(PORTED['top_k']))
+    assert 1 < traffic['failures'] < 50

@@ -728,7 +728,7 @@ def operator_without_a_deterministic_kernel(followed):
     torch = pytest.importorskip('torch')
     write = torch.Tensor.index_add_ if followed else torch.Tensor.put_
     options = (0,) if followed else ()
-    gpu = SimpleNamespace(is_gpu=True, torch=torch)
+    gpu = SimpleNamespace(is_gpu=True, torch=torch, retrying=lambda task: task())
     task = partial(write, torch.zeros(2), *options, torch.tensor([0]), torch.ones(1))
     tasks = GpuTasks(gpu, None, is_recurrent=False)
     tasks.run('training', task)

@@ -89,12 +89,16 @@ class TorchUpdate:
         self, gradient: Floats, state: State, parameters: Floats, factor: float | Floats = 1.0
     ) -> tuple[Floats, State]:
         """Return the parameters and the state after one step."""
-        session = self.session(state)
-        self.for_part(0, parameters.shape[-1])
-        device = session.device
-        moved = device.floats(parameters)
-        session.step(moved, device.floats(gradient), float(factor))
-        return device.result(moved, parameters), session.state()
+
+        def step() -> tuple[Floats, State]:
+            session = self.session(state)
+            self.for_part(0, parameters.shape[-1])
+            device = session.device
+            moved = device.floats(parameters)
+            session.step(moved, device.floats(gradient), float(factor))
+            return device.result(moved, parameters), session.state()
+
+        return step() if self._target is None else self._target.device.retrying(step)
 
     @reproducible_torch()
     def evaluation_weights(self, parameters: Floats, state: State) -> Floats:
