@@ -320,3 +320,37 @@ def test_a_step_that_never_fits_ends_the_run(run, monkeypatch, traffic):
     with pytest.raises(Exception, match='out of memory'):
         run(scenario(PORTED['top_k']))
     assert 1 < traffic['failures'] < 50
+
+
+def test_a_step_that_is_repeated_on_a_full_gpu_is_timed_once(tmp_path, monkeypatch, traffic):
+    from tests import standin_device
+
+    def allocate(called, *_):
+        traffic['calls'] += called.overloadpacket.__name__ == 'erf'
+        if traffic['calls'] == failing:
+            traffic['calls'] += 1
+            raise torch.OutOfMemoryError('CUDA out of memory. Tried to allocate 2.00 GiB.')
+
+    def simulate(out):
+        traffic.clear()
+        content = scenario({'training': with_own_step, 'servers': 0}, rounds=1)
+        with warnings.catch_warnings(action='ignore'):
+            [run] = bosphorus.run(content, out=tmp_path / out, progress=False).runs
+        return run.summary['simulated_seconds']
+
+    monkeypatch.setattr(standin_device, 'check_devices', allocate)
+    failing = -1
+    expected, failing = simulate('fits'), traffic['calls']  # the last of a worker's steps
+    assert simulate('full') == expected
+    assert traffic['calls'] > failing > 0
+
+
+def own_step(module, batch):
+    return nn.functional.cross_entropy(module(batch[0]).erf(), batch[1])
+
+
+@algorithm
+def with_own_step(node):
+    """Trains alone with its own loss."""
+    for _ in node.rounds():
+        node.model = yield node.train(node.model, 3, step=own_step)

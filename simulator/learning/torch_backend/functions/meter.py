@@ -71,6 +71,17 @@ class Meter:
         return Reading(self._flops, self._record, sorted(self._uncounted))
 
     @contextmanager
+    def attempt(self) -> Iterator[None]:
+        """Forget the calls of a `with` block that fails, because a GPU may repeat it."""
+        record, calls = self._record, len(self._flops)
+        try:
+            yield
+        except Exception:
+            self._record = record
+            del self._flops[calls:]
+            raise
+
+    @contextmanager
     def call(self) -> Iterator[None]:
         """Measure a `with` block as one call."""
         record = self._record

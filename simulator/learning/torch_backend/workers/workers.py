@@ -235,6 +235,8 @@ class Workers:
         """Compute a gradient or local steps, and advance the request's `turn`."""
         turn = request.turn or Turn()
         with ExitStack() as stack:
+            if request.meter:
+                stack.enter_context(request.meter.attempt())
             loop = self._loop
             is_watched = self.has_state and not (loop.seeds_steps or self._behavior.is_random)
             if (function := request.function) is not None:
@@ -276,6 +278,8 @@ class Workers:
         """Run a function on a scratch copy of *model*, and return its result as `download` does."""
         with ExitStack() as stack, in_round(round_), self._device.torch.enable_grad():
             stack.enter_context(computing_on(self._device))  # also for a built-in model
+            if meter:
+                stack.enter_context(meter.attempt())
             if self._has_cudnn_rnn:  # it has no backward pass in evaluation mode
                 cudnn = self._device.torch.backends.cudnn
                 stack.callback(setattr, cudnn, 'enabled', cudnn.enabled)
