@@ -74,7 +74,7 @@ class DeviceArray(ArrayLike):  # type: ignore[misc]
     dtype : numpy.dtype
     """
 
-    __slots__ = ('__weakref__', '_view', 'dtype', 'shape', 'storage')
+    __slots__ = ('__weakref__', '_host', '_view', 'dtype', 'shape', 'storage')
 
     def __init__(
         self,
@@ -87,6 +87,7 @@ class DeviceArray(ArrayLike):  # type: ignore[misc]
         self.shape = shape
         self.dtype = dtype
         self._view = view  # steps that work on a tensor and on an array, wherever the values are
+        self._host: NDArray[Any] | None = None  # the download of a frozen view
 
     @classmethod
     def of(cls, tensor: Tensor, memory: DeviceMemory) -> Any:
@@ -135,8 +136,9 @@ class DeviceArray(ArrayLike):  # type: ignore[misc]
         return int(self.apply(_checksum))
 
     def setflags(self, write: bool) -> None:
-        """Freeze the array and its views, or permit writing again."""
-        self.storage.is_frozen = not write
+        """Freeze the array and its views for good, so *write* must be false."""
+        assert not write  # noqa: S101 - only the simulator's own code gets this class
+        self.storage.is_frozen = True
 
     def copy(self) -> Any:
         """Return a writable copy."""
@@ -201,9 +203,14 @@ class DeviceArray(ArrayLike):  # type: ignore[misc]
 
     def __array__(self, dtype: Any = None, copy: bool | None = None) -> NDArray[Any]:
         storage = self.storage
-        if storage.host is None and self._view:
+        if storage.host is not None or not self._view:
+            return np.array(self._viewed(storage.on_host()), dtype, copy=copy or None)
+        if not storage.is_frozen:
             return np.asarray(download(self.tensor()), dtype)
-        return np.array(self._viewed(storage.on_host()), dtype, copy=copy or None)
+        if self._host is None:
+            self._host = download(self.tensor())
+            self._host.setflags(write=False)
+        return np.array(self._host, dtype, copy=copy or None)
 
     def __array_ufunc__(self, ufunc: Any, method: str, *inputs: Any, **options: Any) -> Any:
         if any(map(_overrides_arrays, inputs)):

@@ -64,7 +64,8 @@ class DeviceRows(ArrayLike):  # type: ignore[misc]
 
     def reduce_columns(self, function: Callable[[Any], Any]) -> NDArray[Any]:
         """Return *function* of the matrix, given that it treats each column separately."""
-        parts = [function(block) for block, _ in self.blocks()]
+        # A row of a block, such as its median, would keep the whole block in memory.
+        parts = [function(block).copy() for block, _ in self.blocks()]
         return parts[0] if len(parts) == 1 else np.concatenate(parts)
 
     def squared_norms(self) -> NDArray[np.float64]:

@@ -8,9 +8,11 @@ import pytest
 import bosphorus
 from bosphorus import Trainable
 from bosphorus.plugin import algorithm
-from bosphorus.simulator.device_arrays import DeviceMemory, rows
+from bosphorus.simulator.device_arrays import DeviceArray, DeviceMemory, rows
+from bosphorus.simulator.learning import freeze_array
 from bosphorus.simulator.learning.torch_backend import device as transfers
 from bosphorus.simulator.registry.plugins import use_plugins
+from bosphorus.simulator.robust.aggregation.coordinatewise import median
 from tests.simulator.resume.conftest import assert_resumes, assert_same_results, digits
 from tests.simulator.resume.test_other_clusters import run as counted_run
 
@@ -354,3 +356,24 @@ def with_own_step(node):
     """Trains alone with its own loss."""
     for _ in node.rounds():
         node.model = yield node.train(node.model, 3, step=own_step)
+
+
+def on_device(gpu, vectors):
+    memory = DeviceMemory(torch.device(gpu), 10**9)
+    return [DeviceArray.of(torch.from_numpy(row).to(gpu), memory) for row in vectors]
+
+
+def test_a_median_takes_the_memory_of_one_vector(gpu):
+    vectors = np.random.default_rng(0).random((9, 100), np.float32)
+    result = median(rows.DeviceRows.of(on_device(gpu, vectors)))
+    np.testing.assert_array_equal(np.asarray(result), np.median(vectors, axis=0))
+    assert result.storage.tensor.untyped_storage().nbytes() == vectors[0].nbytes
+
+
+def test_the_value_of_a_slice_is_read_only_and_downloaded_once(gpu, traffic):
+    [vector] = on_device(gpu, np.arange(100, dtype=np.float32)[None])
+    part = freeze_array(vector[10:20])
+    traffic.clear()
+    assert [np.asarray(part)[index] for index in range(10)] == [*range(10, 20)]
+    assert traffic['downloaded'] == 40 and not np.asarray(part).flags.writeable
+    assert np.array(part).flags.writeable
