@@ -22,6 +22,7 @@ from weakref import WeakKeyDictionary, WeakSet, ref
 import numpy as np
 
 from bosphorus.simulator.device_arrays import DeviceArray, takes_device_arrays
+from bosphorus.simulator.host.memory import expect_old_garbage
 from bosphorus.simulator.learning import Learning, Optimizer, freeze_array
 from bosphorus.simulator.learning.arrays import DIVERGENCE, Floats
 from bosphorus.simulator.learning.gradients.requests import GRADIENT, MEMORY, Turn
@@ -118,6 +119,8 @@ class Graph:
     ):
         self.journal = journal
         self.memory = None if timing_only else getattr(learning.model, 'device_memory', None)
+        if self.memory is not None:  # the next run cannot move this one's vectors off the GPU
+            expect_old_garbage()
         if journal is not None:
             journal.values.memory = self.memory
         self.may_discard = True

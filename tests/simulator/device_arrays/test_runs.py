@@ -1,5 +1,6 @@
 """Runs whose vectors stay on a GPU. Without one, these tests need `--device=standin`."""
 
+import gc
 import warnings
 
 import numpy as np
@@ -9,6 +10,7 @@ import bosphorus
 from bosphorus import Trainable
 from bosphorus.plugin import algorithm
 from bosphorus.simulator.device_arrays import DeviceArray, DeviceMemory, rows
+from bosphorus.simulator.host.memory import collect_previous_run
 from bosphorus.simulator.learning import freeze_array
 from bosphorus.simulator.learning.torch_backend import device as transfers
 from bosphorus.simulator.registry.plugins import use_plugins
@@ -377,3 +379,19 @@ def test_the_value_of_a_slice_is_read_only_and_downloaded_once(gpu, traffic):
     assert [np.asarray(part)[index] for index in range(10)] == [*range(10, 20)]
     assert traffic['downloaded'] == 40 and not np.asarray(part).flags.writeable
     assert np.array(part).flags.writeable
+
+
+def test_the_vectors_of_a_run_are_freed_before_the_next(run, monkeypatch):
+    memories = []
+
+    def create(place, budget):
+        memories.append(DeviceMemory(place, budget))
+        return memories[-1]
+
+    def age(_):
+        gc.collect()  # as the collections of a long run do
+
+    monkeypatch.setattr(transfers, 'DeviceMemory', create)
+    run(scenario(PORTED['scaffold']), callbacks=[age])
+    collect_previous_run()
+    assert memories and not any(key() for memory in memories for key in memory._sizes)
