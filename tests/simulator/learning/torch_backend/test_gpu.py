@@ -4,6 +4,7 @@ import json
 import os
 import warnings
 from copy import deepcopy
+from functools import wraps
 from itertools import dropwhile
 from unittest.mock import Mock
 
@@ -24,6 +25,7 @@ from bosphorus.simulator.learning.torch_backend.inputs import TrainingData, trai
 from bosphorus.simulator.learning.torch_backend.placement import computing_on
 from bosphorus.simulator.learning.torch_backend.presets import resnet20
 from bosphorus.simulator.learning.torch_backend.seeding import generator_states, seeded
+from bosphorus.simulator.learning.torch_backend.workers.copies import is_stock
 from bosphorus.simulator.registry.plugins import use_plugins
 from tests.recorded_warnings import recorded_warnings
 from tests.simulator.resume.conftest import assert_same_results, attempt, digits, uninterrupted
@@ -532,3 +534,11 @@ def test_the_flops_of_cudnn_recurrent_layers_are_counted():
         torch._cudnn_rnn(inputs, [*layer.parameters()], 4, None, state, state, *options)
     per_direction = 4 * 7 * (5 + 7) + 4 * 7 * (14 + 7)
     assert counter.flops == 2 * (6 * 3) * 2 * per_direction
+
+
+def test_a_layer_with_a_function_of_the_user_is_not_stock():
+    def layer(activation):
+        return nn.TransformerEncoderLayer(4, 2, 4, activation=activation)
+
+    assert is_stock(layer('relu')) and is_stock(layer('gelu'))
+    assert not is_stock(layer(wraps(functional.relu)(lambda inputs: inputs.relu())))
