@@ -194,7 +194,7 @@ class DeviceArray(ArrayLike):  # type: ignore[misc]
         return self if self.storage.is_frozen else self.copy()
 
     def __getitem__(self, index: Any) -> Any:
-        if type(index) in (np.ndarray, DeviceArray):
+        if _is_array(index):
             return self.apply(lambda tensor, positions: tensor[positions], index)
         return self._with_view(itemgetter(index))
 
@@ -255,7 +255,7 @@ class DeviceArray(ArrayLike):  # type: ignore[misc]
         if storage.is_frozen:
             raise ValueError('assignment destination is read-only')
         values = _operand(self.memory, value, self.dtype)
-        positions = _operand(self.memory, index) if np.ndim(index) else index
+        positions = _operand(self.memory, index) if _is_array(index) else index
         # It is fetched last, because fetching an operand may send it to the host.
         self._viewed(storage.on_device())[positions] = values
         storage.host = None
@@ -277,6 +277,10 @@ def to_host(value: Any) -> Any:
     items = [*map(to_host, value)]
     is_same = all(new is old for new, old in zip(items, value, strict=True))
     return value if is_same else tuple.__new__(type(value), items)
+
+
+def _is_array(index: Any) -> bool:
+    return type(index) in (np.ndarray, DeviceArray)
 
 
 def _overrides_arrays(value: Any) -> bool:

@@ -395,3 +395,22 @@ def test_the_vectors_of_a_run_are_freed_before_the_next(run, monkeypatch):
     run(scenario(PORTED['scaffold']), callbacks=[age])
     collect_previous_run()
     assert memories and not any(key() for memory in memories for key in memory._sizes)
+
+
+class Branching(nn.Module):
+    """One layer never has a gradient, and another has none in the second round."""
+
+    def __init__(self):
+        super().__init__()
+        self.body, self.unused, self.branch = wide(None), nn.Linear(3, 3), nn.Linear(10, 10)
+
+    def forward(self, images):
+        outputs = self.body(images)
+        return outputs if bosphorus.current_round() == 2 else outputs + self.branch(outputs)
+
+
+@pytest.mark.parametrize('name', ['adamw', 'momentum', 'local adamw'])
+def test_parameters_without_a_gradient_are_skipped_as_on_the_cpu(run, name):
+    content = scenario(PORTED[name])
+    content['learning']['model'] = Branching
+    np.testing.assert_allclose(run(content), run(content, 'cpu'), rtol=1e-4, atol=2e-6)
