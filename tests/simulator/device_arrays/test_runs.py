@@ -262,7 +262,9 @@ def test_vectors_leave_a_full_gpu(run, monkeypatch, traffic, name, operation):
     monkeypatch.setattr(standin_device, 'check_devices', allocate)
     content, failing = scenario(PORTED[name], rounds=4), -1
     traffic.clear()
-    expected, downloaded, failing = run(content), traffic['downloaded'], traffic['calls'] * 2 // 3
+    expected, downloaded = run(content), traffic['downloaded']
+    # Trials of an optimizer come first, before the run has any vectors.
+    failing = traffic['calls'] * 2 // 3 if name == 'torch.optim' else traffic['calls'] // 2
     traffic.clear()
     np.testing.assert_array_equal(run(content), expected)
     assert traffic['calls'] > failing > 0 and traffic['downloaded'] > downloaded
