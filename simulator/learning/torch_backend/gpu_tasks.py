@@ -6,12 +6,10 @@ import os
 import warnings
 from collections.abc import Callable, Iterator
 from contextlib import ExitStack, contextmanager
+from itertools import count
 from typing import Literal, TypeVar
 
-from bosphorus.simulator.diagnostics.device_errors import (
-    is_out_of_gpu_memory,
-    lacks_deterministic_kernel,
-)
+from bosphorus.simulator.diagnostics.device_errors import lacks_deterministic_kernel
 from bosphorus.simulator.diagnostics.notices import warn
 from bosphorus.simulator.learning.torch_backend.device import Device
 from bosphorus.simulator.learning.torch_backend.seeding import GLOBAL_STATE
@@ -41,8 +39,6 @@ class GpuTasks:
     ----------
     varying : set of str
         The purposes for which an operator has lacked a deterministic kernel.
-    release : callable, optional
-        Frees memory that only serves speed. It is called once, when no vector is left to move.
     """
 
     def __init__(
@@ -52,30 +48,27 @@ class GpuTasks:
         self._shared_variables = shared_variables
         self._is_recurrent = is_recurrent
         self.varying = set[Purpose]()
-        self.release: Callable[[], None] | None = None
 
     def run(self, purpose: Purpose, task: Callable[[], Result]) -> Result:
         """Return the result of *task*."""
         if not self._device.is_gpu:
             return task()
         before = self._shared_variables and self._shared_variables()
-        while True:
-            try:
-                with self._settings(is_deterministic=purpose not in self.varying):
-                    return task()
-            except Exception as error:  # an error of the product may have PyTorch's as its cause
-                if not self._removes_cause(purpose, error):
-                    raise
-            if before:
-                before.restore()
+        repeats = count()
 
-    def _removes_cause(self, purpose: Purpose, error: Exception) -> bool:
-        if is_out_of_gpu_memory(error):
-            return self._makes_room(error)
-        if purpose in self.varying or not lacks_deterministic_kernel(error):
-            return False
+        def attempt() -> Result:
+            if next(repeats) and before:
+                before.restore()
+            with self._settings(is_deterministic=purpose not in self.varying):
+                return task()
+
+        try:
+            return self._device.retrying(attempt)
+        except Exception as error:  # an error of the product may have PyTorch's as its cause
+            if purpose in self.varying or not lacks_deterministic_kernel(error):
+                raise
         self.varying.add(purpose)
-        return True
+        return self._device.retrying(attempt)
 
     def warn_if_varying(self) -> None:
         """Warn after a run. The first task may be a trial, whose warnings are dropped."""
@@ -86,14 +79,6 @@ class GpuTasks:
                 'or replace the operators that `torch.use_deterministic_algorithms` lists.',
                 kind='not_deterministic',
             )
-
-    def _makes_room(self, error: Exception) -> bool:
-        if self._device.memory is not None and self._device.memory.make_room(error):
-            return True
-        release, self.release = self.release, None
-        if release is not None:
-            release()
-        return release is not None
 
     @contextmanager
     def _settings(self, *, is_deterministic: bool) -> Iterator[None]:

@@ -1,5 +1,6 @@
 """Runs whose vectors stay on a GPU. Without one, these tests need `--device=standin`."""
 
+import gc
 import warnings
 
 import numpy as np
@@ -8,9 +9,12 @@ import pytest
 import bosphorus
 from bosphorus import Trainable
 from bosphorus.plugin import algorithm
-from bosphorus.simulator.device_arrays import DeviceMemory, rows
+from bosphorus.simulator.device_arrays import DeviceArray, DeviceMemory, rows
+from bosphorus.simulator.host.memory import collect_previous_run
+from bosphorus.simulator.learning import freeze_array
 from bosphorus.simulator.learning.torch_backend import device as transfers
 from bosphorus.simulator.registry.plugins import use_plugins
+from bosphorus.simulator.robust.aggregation.coordinatewise import median
 from tests.simulator.resume.conftest import assert_resumes, assert_same_results, digits
 from tests.simulator.resume.test_other_clusters import run as counted_run
 
@@ -59,6 +63,10 @@ def optimizer(name, **options):
     return {'learning': {'optimizer': {name: {'lr': 0.01, **options}}}}
 
 
+def torch_adam(module):
+    return torch.optim.Adam(module.parameters(), lr=0.01, **SMOOTH)
+
+
 SMOOTH = {'eps': 1e-3}  # otherwise the rounding of a gradient near zero decides a whole step
 FRAGMENTS = {'inner_steps': 4, 'fragments': 2}
 PORTED = {
@@ -79,6 +87,7 @@ PORTED = {
         name: {'training': 'ddp'} | optimizer(name, **SMOOTH)
         for name in ('adam', 'adamw', 'adagrad', 'rmsprop', 'yogi')
     },
+    'torch.optim': server() | {'learning': {'optimizer': torch_adam}},
     'local adamw': local('fedavg') | optimizer('adamw', **SMOOTH),
     'built-in network': server()
     | {'learning': {'model': {'mlp': {'hidden': [WIDTH, WIDTH]}}, 'backend': 'torch'}},
@@ -114,11 +123,11 @@ def scenario(work, rounds=3):
 def run(tmp_path_factory, gpu):
     """Return the final parameters of a scenario."""
 
-    def run(content, device=gpu):
+    def run(content, device=gpu, **options):
         out = tmp_path_factory.mktemp('runs')
         with warnings.catch_warnings(action='ignore', category=bosphorus.BosphorusWarning):
             results = bosphorus.run(
-                content | {'resume': False}, out=out, device=device, progress=False
+                content | {'resume': False}, out=out, device=device, progress=False, **options
             )
         with np.load(results.folders[0] / 'model.npz') as arrays:
             parts = [arrays[name].ravel() for name in sorted(arrays)]
@@ -232,7 +241,14 @@ def test_a_small_budget_changes_no_bit(run, monkeypatch, name):
 
 @pytest.mark.parametrize(
     ('name', 'operation'),
-    [('median', 'gelu'), ('scaffold', 'gelu'), ('median', 'minimum'), ('top_k', 'topk')],
+    [
+        ('median', 'gelu'),
+        ('scaffold', 'gelu'),
+        ('median', 'minimum'),
+        ('top_k', 'topk'),
+        ('built-in network', 'baddbmm'),
+        ('torch.optim', 'lerp'),
+    ],
 )
 def test_vectors_leave_a_full_gpu(run, monkeypatch, traffic, name, operation):
     from tests import standin_device
@@ -243,11 +259,12 @@ def test_vectors_leave_a_full_gpu(run, monkeypatch, traffic, name, operation):
             traffic['calls'] += 1
             raise torch.OutOfMemoryError('CUDA out of memory. Tried to allocate 2.00 GiB.')
 
-    monkeypatch.delattr(standin_device.Backend, 'CUDAGraph')  # a graph allocates nothing
     monkeypatch.setattr(standin_device, 'check_devices', allocate)
     content, failing = scenario(PORTED[name], rounds=4), -1
     traffic.clear()
-    expected, downloaded, failing = run(content), traffic['downloaded'], traffic['calls'] // 2
+    expected, downloaded = run(content), traffic['downloaded']
+    # Trials of an optimizer come first, before the run has any vectors.
+    failing = traffic['calls'] * 2 // 3 if name == 'torch.optim' else traffic['calls'] // 2
     traffic.clear()
     np.testing.assert_array_equal(run(content), expected)
     assert traffic['calls'] > failing > 0 and traffic['downloaded'] > downloaded
@@ -292,4 +309,110 @@ def reading(node):
 @pytest.mark.parametrize('work', [server(aggregation=checked_mean), {'training': reading}])
 def test_a_plug_in_gets_numpy_arrays(run, work):
     content = scenario(work | {'servers': int(work['training'] is not reading)})
+    np.testing.assert_allclose(run(content), run(content, 'cpu'), rtol=1e-4, atol=2e-6)
+
+
+def test_a_step_that_never_fits_ends_the_run(run, monkeypatch, traffic):
+    from tests import standin_device
+
+    def allocate(called, *_):
+        if called.overloadpacket.__name__ == 'topk':
+            traffic['failures'] += 1
+            assert traffic['failures'] < 50, 'It is repeated forever.'
+            raise torch.OutOfMemoryError('CUDA out of memory. Tried to allocate 2.00 GiB.')
+
+    monkeypatch.setattr(standin_device, 'check_devices', allocate)
+    traffic.clear()
+    with pytest.raises(Exception, match='out of memory'):
+        run(scenario(PORTED['top_k']))
+    assert 1 < traffic['failures'] < 50
+
+
+def test_a_step_that_is_repeated_on_a_full_gpu_is_timed_once(tmp_path, monkeypatch, traffic):
+    from tests import standin_device
+
+    def allocate(called, *_):
+        traffic['calls'] += called.overloadpacket.__name__ == 'erf'
+        if traffic['calls'] == failing:
+            traffic['calls'] += 1
+            raise torch.OutOfMemoryError('CUDA out of memory. Tried to allocate 2.00 GiB.')
+
+    def simulate(out):
+        traffic.clear()
+        content = scenario({'training': with_own_step, 'servers': 0}, rounds=1)
+        with warnings.catch_warnings(action='ignore'):
+            [run] = bosphorus.run(content, out=tmp_path / out, progress=False).runs
+        return run.summary['simulated_seconds']
+
+    monkeypatch.setattr(standin_device, 'check_devices', allocate)
+    failing = -1
+    expected, failing = simulate('fits'), traffic['calls']  # the last of a worker's steps
+    assert simulate('full') == expected
+    assert traffic['calls'] > failing > 0
+
+
+def own_step(module, batch):
+    return nn.functional.cross_entropy(module(batch[0]).erf(), batch[1])
+
+
+@algorithm
+def with_own_step(node):
+    """Trains alone with its own loss."""
+    for _ in node.rounds():
+        node.model = yield node.train(node.model, 3, step=own_step)
+
+
+def on_device(gpu, vectors):
+    memory = DeviceMemory(torch.device(gpu), 10**9)
+    return [DeviceArray.of(torch.from_numpy(row).to(gpu), memory) for row in vectors]
+
+
+def test_a_median_takes_the_memory_of_one_vector(gpu):
+    vectors = np.random.default_rng(0).random((9, 100), np.float32)
+    result = median(rows.DeviceRows.of(on_device(gpu, vectors)))
+    np.testing.assert_array_equal(np.asarray(result), np.median(vectors, axis=0))
+    assert result.storage.tensor.untyped_storage().nbytes() == vectors[0].nbytes
+
+
+def test_the_value_of_a_slice_is_read_only_and_downloaded_once(gpu, traffic):
+    [vector] = on_device(gpu, np.arange(100, dtype=np.float32)[None])
+    part = freeze_array(vector[10:20])
+    traffic.clear()
+    assert [np.asarray(part)[index] for index in range(10)] == [*range(10, 20)]
+    assert traffic['downloaded'] == 40 and not np.asarray(part).flags.writeable
+    assert np.array(part).flags.writeable
+
+
+def test_the_vectors_of_a_run_are_freed_before_the_next(run, monkeypatch):
+    memories = []
+
+    def create(place, budget):
+        memories.append(DeviceMemory(place, budget))
+        return memories[-1]
+
+    def age(_):
+        gc.collect()  # as the collections of a long run do
+
+    monkeypatch.setattr(transfers, 'DeviceMemory', create)
+    run(scenario(PORTED['scaffold']), callbacks=[age])
+    collect_previous_run()
+    assert memories and not any(key() for memory in memories for key in memory._sizes)
+
+
+class Branching(nn.Module):
+    """One layer never has a gradient, and another has none in the second round."""
+
+    def __init__(self):
+        super().__init__()
+        self.body, self.unused, self.branch = wide(None), nn.Linear(3, 3), nn.Linear(10, 10)
+
+    def forward(self, images):
+        outputs = self.body(images)
+        return outputs if bosphorus.current_round() == 2 else outputs + self.branch(outputs)
+
+
+@pytest.mark.parametrize('name', ['adamw', 'momentum', 'local adamw'])
+def test_parameters_without_a_gradient_are_skipped_as_on_the_cpu(run, name):
+    content = scenario(PORTED[name])
+    content['learning']['model'] = Branching
     np.testing.assert_allclose(run(content), run(content, 'cpu'), rtol=1e-4, atol=2e-6)
