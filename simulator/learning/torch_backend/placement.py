@@ -7,6 +7,7 @@ that fails on tensors from two devices is repeated on copies.
 
 from __future__ import annotations
 
+import math
 import threading
 from collections import defaultdict
 from collections.abc import Iterator, Sequence
@@ -139,12 +140,15 @@ def _call(function: Any, arguments: Any, options: dict[str, Any]) -> Any:
 
 
 def _raise_as_on_cpu(function: Any, arguments: Any, options: dict[str, Any]) -> None:
-    """Let the CPU reject the probabilities of a diverged run.
+    """Let the CPU reject invalid probabilities, such as those of a diverged run.
 
     CUDA checks them with an assertion, after which the process cannot use the GPU again.
     """
-    probabilities, *_ = _tensors_in((arguments, options))
-    if not (probabilities.is_cpu or probabilities.isfinite().all()):
+    name = function.__name__
+    checked = _tensors_in((arguments, options))[: 2 if name == 'binary_cross_entropy' else 1]
+    limit = math.inf if name == 'multinomial' else 1  # it takes any finite weights
+    are_valid = (x.is_cpu or (x.isfinite() & (x >= 0) & (x <= limit)).all() for x in checked)
+    if not all(are_valid):
         to_cpu = lambda value: value.detach().cpu() if hasattr(value, 'is_cpu') else value
         arguments, options = tree_map(to_cpu, (arguments, options))
         function(*arguments, **options)

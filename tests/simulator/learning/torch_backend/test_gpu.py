@@ -542,3 +542,18 @@ def test_a_layer_with_a_function_of_the_user_is_not_stock():
 
     assert is_stock(layer('relu')) and is_stock(layer('gelu'))
     assert not is_stock(layer(wraps(functional.relu)(lambda inputs: inputs.relu())))
+
+
+@pytest.mark.parametrize(
+    ('output', 'target'), [(float('nan'), 1.0), (1.5, 1.0), (-0.5, 0.0), (0.5, 2.0)]
+)
+def test_invalid_probabilities_never_reach_the_gpu(traffic, monkeypatch, output, target):
+    from tests import standin_device
+
+    operations = []
+    monkeypatch.setattr(standin_device, 'check_devices', lambda name, *_: operations.append(name))
+    device = transfers.Device()
+    pair = [torch.tensor([value], device=device.place) for value in (output, target)]
+    with computing_on(device), pytest.raises(RuntimeError, match='between 0 and 1'):
+        functional.binary_cross_entropy(*pair)
+    assert operations and not any('cross_entropy' in str(name) for name in operations)
