@@ -3,8 +3,8 @@
 A run that resumes on the same cluster binds the same values by construction. On another cluster,
 timing can reach a function through its closure: as a weight, a list of senders, a learning rate or
 the order of a sum. The checksum therefore follows closures, partials and plain data. It stops at
-the simulator's services, which do not depend on the cluster. A service that holds anything else
-which skippable work reads must return that from a method `__bound_values__`.
+the classes in `trusted`, which do not depend on the cluster. Any other class of the simulator must
+return what skippable work reads of it from a method `__bound_values__`, or the run trains.
 """
 
 from __future__ import annotations
@@ -26,6 +26,7 @@ from bosphorus.simulator.collectives.schedule import Schedule
 from bosphorus.simulator.compression import Compressor
 from bosphorus.simulator.learning.optimizers.optimizer import Optimizer, rule_of
 from bosphorus.simulator.signatures import Choice
+from bosphorus.simulator.training.basics.journal.trusted import TRUSTED
 
 _PACKAGE = 'bosphorus.'
 _PLAIN = frozenset({type(None), bool, int, float, str, bytes, tuple, list, dict})
@@ -141,10 +142,14 @@ class Bindings:
         return checksum
 
     def _check_opaque(self, value: Any) -> None:
-        """Accept a service. Accept user code unless a program may have built it from the clock."""
-        is_service = type(value).__module__.startswith(_PACKAGE) and not callable(value)
-        is_trusted = is_service or any(value is item for item in self.trusted)
-        if self.has_custom_programs and not is_trusted:
+        """Accept a trusted class, and user code that no program can have built from the clock."""
+        kind = type(value)
+        is_ours = kind.__module__.startswith(_PACKAGE)
+        if is_ours and f'{kind.__module__}.{kind.__qualname__}' not in TRUSTED:
+            raise _UncheckableError
+        may_hold_time = not is_ours or callable(value)
+        is_from_scenario = any(value is item for item in self.trusted)
+        if self.has_custom_programs and may_hold_time and not is_from_scenario:
             raise _UncheckableError
 
 

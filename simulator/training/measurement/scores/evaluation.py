@@ -133,6 +133,9 @@ class Evaluator(Monitor):
             self._evaluations.evaluator = self.evaluate
             self._evaluations.scored_models = self._scored_models
 
+    def __bound_values__(self) -> tuple[bool, bool]:
+        return self.is_sharded, self._are_replicas  # what `arrays` reads
+
     @property
     def _scores_round_ends(self) -> bool:
         return self._has_several_models and not self._board.cluster.is_asynchronous
