@@ -8,8 +8,8 @@ from typing import Any
 import numpy as np
 
 from bosphorus.simulator.contracts.check import ContractError, due
-from bosphorus.simulator.recording.encoding import decode, encode
-from bosphorus.simulator.training.basics.journal.state import STORABLE, copy_state, restore_state
+from bosphorus.simulator.recording.encoding import STORABLE, decode, encode
+from bosphorus.simulator.training.basics.journal.state import copy_state, restore_state
 
 STEPS = 12
 

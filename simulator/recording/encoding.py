@@ -14,6 +14,7 @@ from bosphorus.simulator.device_arrays import DeviceArray, DeviceMemory
 
 _SCALARS = frozenset({type(None), bool, int, float, str})
 _NUMBER_KINDS = 'biufc'
+STORABLE = 'numbers, strings and arrays, in lists, tuples, deques and plain dictionaries'
 
 
 def encode(value: Any) -> tuple[str, bytes]:
@@ -89,7 +90,11 @@ def _describe(value: Any, contents: list[Any]) -> Any:
         return ['pairs', [_describe(pair, contents) for pair in value.items()]]
     if kind is deque:
         return ['deque', [_describe(item, contents) for item in value], value.maxlen]
-    raise TypeError(f'a value of type `{kind.__name__}` cannot be stored')
+    name = f'an array of `{value.dtype}`' if kind is np.ndarray else f'a `{kind.__qualname__}`'
+    raise TypeError(
+        f'the state of an optimizer, a compressor or a metric holds {name}, which a snapshot '
+        f'cannot store. Keep only {STORABLE}'
+    )
 
 
 def _describe_array(array: Any, contents: list[Any]) -> Any:

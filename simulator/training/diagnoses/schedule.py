@@ -31,7 +31,7 @@ MIN_RISING_ROUNDS = 5
 # Within this first fraction of its length, a cosine falls by less than 1 %.
 FLAT_FRACTION = 0.06
 JUST_BEFORE = 1e-4  # of a round; more than rounding, and less than a step
-MIN_KNOWN_FRACTION = 0.8  # of the rounds; a resumed run does not repeat a PyTorch optimizer's steps
+MIN_KNOWN_FRACTION = 0.8  # of the rounds; an asynchronous worker counts only its own
 
 _LENGTHEN = 'Lengthen the schedule, which does not follow `stop`.'
 
@@ -65,11 +65,12 @@ def _warn_about_torch_schedulers(experiment: Experiment) -> None:
     update = experiment.optimizer and module_update(experiment.optimizer.update)
     if not update or (applied := update.traits.factors) is None:
         return
-    known = sorted(applied.by_round)
+    by_round = applied.by_round
+    known = [*by_round]
     if len(known) < MIN_KNOWN_FRACTION * board.rounds or known[0] > 0:
         return
     # A round without training, such as one without clients, has no entry.
-    factors = np.interp(range(board.rounds), known, [applied.by_round[done] for done in known])
+    factors = np.interp(range(board.rounds), known, [*by_round.values()])
     if not np.median(factors):  # the module's invariants report that
         return
     if problem := _endless_rise(factors, board) or _early_decay(factors):

@@ -67,7 +67,7 @@ def test_a_module_with_state_resumes_or_says_why_it_cannot(tmp_path, layer, resu
         scenario = digits('all_reduce', rounds, workers=1, learning=learning, resume=resume)
         return bosphorus.run(scenario, out=tmp_path / folder, progress=False).runs[0]
 
-    assert ('a long list' in run('cut', 10).manifest.get('snapshots_stopped', '')) != resumes
+    assert ('list in `log`' in run('cut', 10).manifest.get('snapshots_stopped', '')) != resumes
     extended = run('cut', 35)
     assert (extended.manifest.get('resumed_from', {}).get('round') == 10) == resumes
     assert extended.summary['test_loss'] == run('whole', 35).summary['test_loss']

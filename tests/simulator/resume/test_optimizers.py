@@ -1,6 +1,8 @@
 """Every form of a PyTorch optimizer or scheduler that the guide shows can be resumed."""
 
+from datetime import date
 from functools import partial
+from threading import Lock
 
 import pytest
 
@@ -98,6 +100,7 @@ def assert_extends(tmp_path, training, **learning):
     extended = run('cut', ROUNDS, ALWAYS)
     assert extended.manifest['resumed_from']['round'] >= ROUNDS // 2 - 1
     assert_same_results(extended.folder, run('whole', ROUNDS, False).folder)
+    return extended
 
 
 @pytest.mark.parametrize('training', ['ddp', 'gossip', {'diloco': {'inner_steps': 2}}], ids=str)
@@ -124,3 +127,59 @@ def test_the_scheduler_of_a_lightning_module_resumes(tmp_path):
             return lightning_lists(self)
 
     assert_extends(tmp_path, 'ddp', model=Classifier(), optimizer='from_module')
+
+
+def loss_of_first_steps(outputs, targets):
+    """Return a loss that has a gradient only in the rounds that an extended run skips."""
+    loss = nn.functional.cross_entropy(outputs, targets)
+    return loss if bosphorus.current_round() <= 2 else loss.detach().requires_grad_()
+
+
+RISING = partial(schedulers.LinearLR, start_factor=0.01, total_iters=100)
+ZERO_AT_FIRST = partial(schedulers.LambdaLR, lr_lambda=lambda step: float(step > 4))
+ZERO_AT_LAST = partial(schedulers.LambdaLR, lr_lambda=lambda step: float(step < 5))
+
+
+@pytest.mark.filterwarnings('ignore::bosphorus.BosphorusWarning')
+@pytest.mark.parametrize('training', ['ddp', 'gossip'])
+@pytest.mark.parametrize(
+    ('learning', 'words', 'warns'),
+    [
+        ({'optimizer': with_scheduler(RISING)}, 'still rising', True),
+        ({'optimizer': with_scheduler(ZERO_AT_FIRST)}, 'was 0 in most steps', True),
+        ({'optimizer': with_scheduler(ZERO_AT_LAST)}, 'was 0 in most steps', False),
+        ({'optimizer': sgd, 'model': (Net(), loss_of_first_steps)}, 'was not trained', False),
+    ],
+)
+def test_the_warnings_of_an_extended_run_cover_the_skipped_steps(
+    tmp_path, training, learning, words, warns
+):
+    extended = assert_extends(tmp_path, training, **learning)
+    assert (words in str(extended.summary.get('warnings'))) == warns
+
+
+def keeping(value):
+    class Keeping(optim.SGD):
+        def step(self, closure=None):
+            self.param_groups[0]['latest'] = value()
+            return super().step()
+
+    return lambda module: Keeping(module.parameters(), lr=0.1)
+
+
+@pytest.mark.filterwarnings('ignore::bosphorus.BosphorusWarning')
+@pytest.mark.parametrize(
+    ('value', 'words'),
+    [
+        (lambda: date(2020, 1, 1), ('`datetime.date` in `latest`', 'Create it in the constructor')),
+        (Lock, ('`lock` in `latest`', 'Create it in the constructor')),
+        (lambda: [0.0] * 300, ('long list in `latest`, with 300 items', '`deque`')),
+    ],
+)
+def test_an_optimizer_that_cannot_be_stored_is_named_with_a_remedy(tmp_path, value, words):
+    data = torch.utils.data.TensorDataset(torch.randn(48, 4), torch.arange(48) % 3)
+    learning = {'model': Net, 'data': (data, data), 'optimizer': keeping(value)}
+    scenario = digits('ddp', 3, workers=2, learning=learning, resume=ALWAYS)
+    [run] = bosphorus.run(scenario, out=tmp_path, progress=False).runs
+    message = run.manifest['snapshots_stopped']
+    assert all(text in message for text in ('the PyTorch optimizer', *words)), message

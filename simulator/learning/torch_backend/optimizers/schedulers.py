@@ -6,6 +6,7 @@ import sys
 import threading
 from collections.abc import Callable, Mapping, Sequence
 from dataclasses import dataclass
+from math import inf
 from operator import methodcaller
 from typing import Any
 
@@ -109,23 +110,36 @@ class Configuration:
 
 
 class AppliedFactors:
-    """Records the highest factor that an optimizer's schedulers have applied in each round."""
+    """Records the factors that an optimizer's schedulers apply, the first once per *interval*.
+
+    Attributes
+    ----------
+    log : list of (int, float)
+        The completed rounds and the factor, whenever it was the highest so far in that round.
+    """
 
     _lock = threading.Lock()  # workers step in several threads
 
-    def __init__(self) -> None:
-        self.by_round: dict[int, float] = {}
-        self.interval = 'round'
+    def __init__(self, interval: str) -> None:
+        self.interval = interval
+        self.log: list[tuple[int, float]] = []
+        self._highest: dict[int, float] = {}
+
+    @property
+    def by_round(self) -> dict[int, float]:
+        """The highest factor in each round. It includes what a replay has added to the log."""
+        return dict(sorted(self.log))
 
     def record(self, configuration: Configuration, rounds: int) -> None:
         """Record the step that *configuration* has just taken, after *rounds* completed rounds."""
-        self.interval = configuration.schedulers[0].interval
         for group in configuration.optimizer.param_groups:
             full = group.get('max_lr', group.get('initial_lr'))  # `OneCycleLR` starts below it
             if full and group.get('lr') is not None:
                 factor = float(group['lr'] / full)
                 with self._lock:
-                    self.by_round[rounds] = max(factor, self.by_round.get(rounds, 0.0))
+                    if factor > self._highest.get(rounds, -inf):
+                        self._highest[rounds] = factor
+                        self.log.append((rounds, factor))
 
 
 class TorchSchedule:

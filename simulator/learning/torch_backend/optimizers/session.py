@@ -35,6 +35,7 @@ from bosphorus.simulator.learning.torch_backend.placement import computing_on
 from bosphorus.simulator.learning.torch_backend.rounds import IN_OPTIMIZER, in_round
 from bosphorus.simulator.learning.torch_backend.state.object_state import ObjectState, Saved
 from bosphorus.simulator.learning.torch_backend.state.replica import Replica
+from bosphorus.simulator.learning.torch_backend.state.unstorable import require_storable
 
 Make = Callable[[Any], Any]
 """Creates a PyTorch optimizer for a module, in any form that `Configuration` accepts."""
@@ -59,6 +60,11 @@ class TorchState(NamedTuple):
     def for_transfer(self) -> tuple[Floats]:
         """Return the parts that count when a node sends the state to another."""
         return (self.values,)
+
+    def for_snapshot(self) -> TorchState:
+        """Raise a `TypeError` if a snapshot of the run cannot store the state."""
+        require_storable('PyTorch optimizer or its scheduler', self.layout, self.references)
+        return self
 
 
 @dataclass

@@ -101,7 +101,7 @@ def try_optimizer(make: Make, target: Target) -> Traits:
         is_scheduled=bool(configuration.schedulers),
         has_eval=has_eval(optimizer),
         unsaved=unsaved,
-        factors=AppliedFactors() if configuration.schedulers else None,
+        factors=next((AppliedFactors(item.interval) for item in configuration.schedulers), None),
     )
 
 

@@ -33,6 +33,7 @@ from bosphorus.simulator.learning.torch_backend.preparation.copying import (
 from bosphorus.simulator.learning.torch_backend.state.object_state import Saved
 from bosphorus.simulator.learning.torch_backend.state.references import reachable
 from bosphorus.simulator.learning.torch_backend.state.replica import Replica
+from bosphorus.simulator.learning.torch_backend.state.unstorable import require_storable
 from bosphorus.simulator.learning.torch_backend.tensors import (
     ROLE,
     flatten,
@@ -77,8 +78,7 @@ class ModuleState(NamedTuple):
 
     def for_snapshot(self) -> ModuleState:
         """Raise a `TypeError` if a snapshot of the run cannot store the state."""
-        if self.saved['references'].size:
-            raise TypeError('the module holds a long list, or an object that cannot be pickled')
+        require_storable('module', self.saved['layout'], self.saved['references'])
         return self
 
 

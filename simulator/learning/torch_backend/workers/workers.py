@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from collections import Counter
 from collections.abc import Callable, Iterator, Sequence
 from contextlib import ExitStack, contextmanager, nullcontext, suppress
 from dataclasses import replace
@@ -133,6 +134,11 @@ class Workers:
         """Whether a standard step runs code of the user's whose cost may change."""
         return self._is_custom and self.has_state
 
+    @property
+    def counters(self) -> tuple[Counter[bool], Counter[bool]]:
+        """The counts of the run's steps from which `finish` warns."""
+        return self._target.is_rate_zero, self._loop.has_gradient
+
     def start(self, updates: Sequence[Update], model: tuple[Floats, Floats], original: Any) -> None:
         """Begin a run with these optimizers, from the parameters and statistics in *model*."""
         self.copies.clear()
@@ -145,7 +151,8 @@ class Workers:
         self.copies.mixes_devices |= bool(self._updates) or any(global_hooks())
         self._invariants = Invariants(self._template, None if is_builtin else original)
         self._generators = None
-        self._loop.has_gradient.clear()
+        for counter in self.counters:
+            counter.clear()
         self._loop.before_step = None if self.concurrent else self._invariants.before_step
 
     def _optimizers_change_gradients(self) -> bool:
@@ -222,7 +229,7 @@ class Workers:
         self.gpu_tasks.warn_if_varying()
         if self._invariants:
             with in_round(max(1, rounds)):
-                self._invariants.finish(self._target.is_rate_zero, self._loop.has_gradient)
+                self._invariants.finish(*self.counters)
 
     @_gpu_task
     def train(

@@ -1,4 +1,4 @@
-"""Record and repeat the warnings and overflow counts that skipped work produces."""
+"""Record and repeat the warnings that skipped work produces, and the counts behind later ones."""
 
 from __future__ import annotations
 
@@ -9,7 +9,7 @@ from typing import Any, TypeAlias
 from bosphorus.simulator.diagnostics.messages import kind_of
 from bosphorus.simulator.diagnostics.notices import warn
 
-State: TypeAlias = tuple[int, int, tuple[tuple[str, int], ...]]
+State: TypeAlias = tuple[int, int, list[dict[Any, int]], list[int]]
 
 
 @dataclass
@@ -22,33 +22,42 @@ class Diagnostics:
         From `collect_warnings`.
     suspicious : dict
         From `collect_result_warnings`.
-    overflows : Counter
-        From `counted_overflows`.
+    counters : list of Counter
+        That of `counted_overflows`, and others with few keys that a diagnosis reads after the run.
+    logs : list of list
+        Such records with many items, which are only appended to.
     """
 
     warnings: list[str] = field(default_factory=list)
     suspicious: dict[str, str] = field(default_factory=dict)
-    overflows: Counter[str] = field(default_factory=Counter)
+    counters: list[Counter[Any]] = field(default_factory=list)
+    logs: list[list[Any]] = field(default_factory=list)
 
     def state(self) -> State:
         """Return the argument for a later call of `added_since`."""
-        return len(self.warnings), len(self.suspicious), tuple(self.overflows.items())
+        counts = [*map(dict.copy, self.counters)]
+        return len(self.warnings), len(self.suspicious), counts, [*map(len, self.logs)]
 
     def added_since(self, state: State) -> Any:
         """Return the diagnostics added since *state* as plain data, or None if there are none."""
-        if self.state() == state:
+        if (current := self.state()) == state:
             return None
-        warnings, suspicious, overflows = state
+        warnings, suspicious, counts, lengths = state
+        pairs = zip(current[2], counts, strict=True)
         return (
             [(str(message), kind_of(message)) for message in self.warnings[warnings:]],
             [*self.suspicious.items()][suspicious:],
-            [*(self.overflows - Counter(dict(overflows))).items()],
+            [[*(Counter(now) - Counter(before)).items()] for now, before in pairs],
+            [log[length:] for log, length in zip(self.logs, lengths, strict=True)],
         )
 
     def repeat(self, added: Any) -> None:
         """Collect a result of `added_since` again."""
-        warnings, suspicious, overflows = added
+        warnings, suspicious, counts, logs = added
         for message, kind in warnings:
             warn(message, kind)
         self.suspicious.update(suspicious)
-        self.overflows.update(dict(overflows))
+        for counter, items in zip(self.counters, counts, strict=True):
+            counter.update(dict(items))
+        for log, items in zip(self.logs, logs, strict=True):
+            log.extend(items)

@@ -15,10 +15,9 @@ from typing import Any, NamedTuple, NoReturn
 import numpy as np
 
 from bosphorus.simulator.device_arrays import DeviceArray
+from bosphorus.simulator.recording.encoding import STORABLE
 from bosphorus.simulator.training.basics.journal.journal import Journal
 from bosphorus.simulator.training.basics.journal.values import SKIPPED, UNTRACKED
-
-STORABLE = 'numbers, strings and arrays, in lists, tuples, deques and plain dictionaries'
 
 
 @dataclass(eq=False, slots=True, weakref_slot=True)

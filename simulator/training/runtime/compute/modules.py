@@ -14,7 +14,11 @@ from typing import TYPE_CHECKING, Any
 from bosphorus.simulator.diagnostics.notices import warn
 from bosphorus.simulator.learning import Optimizer
 from bosphorus.simulator.learning.gradients.requests import Turn
-from bosphorus.simulator.learning.optimizers.optimizer import Position, has_device_version
+from bosphorus.simulator.learning.optimizers.optimizer import (
+    Position,
+    has_device_version,
+    module_update,
+)
 from bosphorus.simulator.training.basics.journal.marks import Skippable
 from bosphorus.simulator.training.experiment import Experiment
 from bosphorus.simulator.training.lazy.graph import Graph
@@ -77,6 +81,9 @@ class NodeModules(Monitor):
         )
         model.scored_state = self._scored_state
         if graph.journal is not None:
+            graph.journal.diagnostics.counters += model.workers.counters
+            traits = [update.traits for update in map(module_update, updates) if update]
+            graph.journal.diagnostics.logs += [item.factors.log for item in traits if item.factors]
             graph.journal.is_deterministic = lambda: (
                 'training' not in model.workers.gpu_tasks.varying
             )
