@@ -74,11 +74,11 @@ def show_plan(
     todo = [job for job in jobs if not is_finished(job)]
     if not is_local:  # a remote worker has no stored runs to replay
         todo = [replace(job, shared=None) for job in todo]
-    estimates, resources = _estimate_all(todo)
+    estimates, resources, lent = _estimate_all(todo)
     phases = _phases(todo, estimates, processes)
     seconds = _sum([total_seconds(phase.estimates, phase.processes) for phase in phases])
     at_once = max(phase.processes for phase in phases)
-    needs = StudyNeeds(resources, at_once, todo[0].folder if todo else Path())
+    needs = StudyNeeds(resources, at_once, todo[0].folder if todo else Path(), lent)
     disk = None if any(run.bytes is None for run in estimates.values()) else needs.disk
     for message in needs.warnings() if is_local else ():
         click.echo(f'warning: {message}', err=True)
@@ -106,13 +106,13 @@ def show_plan(
         )
 
 
-def _estimate_all(jobs: Sequence[Job]) -> tuple[dict[Path, Estimate], list[Resources]]:
-    """Return the cost of each job by its folder, including its snapshots, and each job's needs."""
+def _estimate_all(jobs: Sequence[Job]) -> tuple[dict[Path, Estimate], list[Resources], float]:
+    """Return each job's cost by its folder, each job's needs, and the peak bytes of loans."""
     from bosphorus.simulator.assembly.setup import build_setup
     from bosphorus.simulator.host.memory import total_memory
     from bosphorus.simulator.sweep.estimate import Estimate, estimate
     from bosphorus.simulator.sweep.resources import run_resources
-    from bosphorus.simulator.sweep.shared_training import expected_replays
+    from bosphorus.simulator.sweep.shared_training import Trainings
     from bosphorus.simulator.sweep.workload import GradientTimer, has_long_rounds
 
     predicted: dict[str, Resources] = {}
@@ -134,17 +134,21 @@ def _estimate_all(jobs: Sequence[Job]) -> tuple[dict[Path, Estimate], list[Resou
         measured[job.configuration] = trial
     estimates = {}
     resources = []
-    replaying = expected_replays(jobs)
+    lent = {}
+    trainings = Trainings(jobs)
+    replaying = trainings.expected_replays()
     for job in jobs:
         trial = measured[job.configuration]
         is_replay = job.folder in replaying and trial.replay_seconds is not None
         replay_seconds = trial.replay_seconds if is_replay else None
         resources.append(run := predicted[job.configuration].after_trial(trial))
+        if trial.replay_seconds is not None and not 0 < run.snapshot <= run.max_kept:
+            lent[job.folder] = predicted[job.configuration].snapshot
         disk = None if trial.bytes is None else run.disk
         estimates[job.folder] = Estimate(
             replay_seconds or trial.seconds, disk, run.process_memory, replay_seconds=replay_seconds
         )
-    return estimates, resources
+    return estimates, resources, trainings.peak_lent_bytes(lent)
 
 
 def _execute_announced(spec: RunSpec, folder: Path, **callbacks: Any) -> dict[str, Any]:

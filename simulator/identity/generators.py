@@ -47,6 +47,16 @@ def watching_generators() -> Iterator[GeneratorWatch]:
         _active.remove(watch)
 
 
+@contextmanager
+def unwatched_generators() -> Iterator[None]:
+    """Ignore the changes that a `with` block makes to the global generators."""
+    for watch in _active:
+        watch.used()
+    yield
+    for watch in _active:
+        watch.reset()
+
+
 def report_generators(modules: Collection[str]) -> None:
     """Report that a cached value, which is used now, came from the generators of *modules*."""
     for watch in _active:

@@ -27,10 +27,11 @@ INPUT_LOG = 'inputs.jsonl'
 FILE = 'file'  # a path and its hash
 LOOKUP = 'lookup'  # a path, and whether it is a file, a folder or missing
 BRANCH = 'branch'  # a model that was loaded without a commit, and the token of the request
+NAMED = 'named'  # a file that the scenario names and user code has read, and its hash
 _MODIFIED = 'modified'  # a file of which only blocks are hashed, and its modification time
 _OPTIONS = 'options'  # the paths in the scenario, from which user code may derive others
 _RANDOM = 'random'  # a global generator and the token of the request
-_PATH_KINDS = (FILE, LOOKUP, _MODIFIED)
+_PATH_KINDS = (FILE, LOOKUP, NAMED, _MODIFIED)
 
 Line = tuple[str, str, str]
 
@@ -45,6 +46,8 @@ class InputLog:
         The input files that the scenario names. The run's ID covers their contents.
     copies : iterable of Path
         The places at which the run reads these files. They differ on a remote worker.
+    cluster_files : collection of str
+        The real paths of the named files that the key of a shared training leaves out.
     is_final : bool
         Whether the run stays in *folder*, so that paths can be stored relative to it.
     """
@@ -55,9 +58,11 @@ class InputLog:
         named_files: Collection[str],
         copies: Iterable[Path] = (),
         *,
+        cluster_files: Collection[str] = (),
         is_final: bool = True,
     ):
         self._file = folder / INPUT_LOG
+        self._cluster_files = cluster_files
         self._is_final = is_final
         self._named = {os.path.realpath(absolute_path(path, folder)) for path in named_files}
         self._options = _OPTIONS, '', sha256(ascii(sorted(self._named)).encode()).hexdigest()
@@ -69,19 +74,24 @@ class InputLog:
     def add_path(self, kind: str, path: str, value: str | None = None) -> str | None:
         """Record that the run has read or looked for *path*, and return the recorded value.
 
-        *kind* is `FILE` or `LOOKUP`. *value* defaults to the current one. A named file is skipped,
-        because the run's ID covers it.
+        *kind* is `FILE`, `LOOKUP` or `NAMED`. *value* defaults to the current one. A named file is
+        skipped, because the run's ID covers it, unless it is among the `cluster_files`.
         """
+        if kind == NAMED:
+            if os.path.realpath(path) in self._cluster_files:
+                self._append((NAMED, path, _digest_of(path)))
+            return None
         if value is None:
             version = _version_of(path)
             if (known := self._values.get((kind, path))) and known[0] == version:
                 return known[1]
             value = None if os.path.realpath(path) in self._named else _value_of(kind, path)
             self._values[kind, path] = version, value
-        if value is not None:
-            self._append(self._options, (kind, path, value))
-            if kind == FILE:
-                self._add_modification_time(path)
+            if value is None:
+                return self.add_path(NAMED, path)
+        self._append(self._options, (kind, path, value))
+        if kind == FILE:
+            self._add_modification_time(path)
         return value
 
     def add_sampled_files(self) -> None:
@@ -114,6 +124,8 @@ class InputLog:
         """
         changes = {}
         for kind, name, recorded in self._lines:
+            if kind == NAMED:  # the run's ID covers it
+                continue
             if kind in _PATH_KINDS:
                 description, current = name, _value_of(kind, name)
             elif kind == _OPTIONS:
@@ -125,6 +137,11 @@ class InputLog:
             if current != recorded:
                 changes[description] = current
         return changes
+
+    def has_edited_cluster_file(self) -> bool:
+        """Return whether user code has read one of the `cluster_files`, which differs now."""
+        named = ((path, digest) for kind, path, digest in self._lines if kind == NAMED)
+        return any(_digest_of(path) != digest for path, digest in named)
 
     def _append(self, *lines: Line) -> None:
         if new := [line for line in lines if line not in self._lines]:

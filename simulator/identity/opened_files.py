@@ -22,7 +22,7 @@ from weakref import WeakKeyDictionary
 
 from bosphorus.simulator.diagnostics.tracebacks import is_user_file
 from bosphorus.simulator.identity.hub_models import branch_of, inputs_of_access
-from bosphorus.simulator.identity.input_log import BRANCH, FILE, LOOKUP
+from bosphorus.simulator.identity.input_log import BRANCH, FILE, LOOKUP, NAMED
 from bosphorus.simulator.identity.reach import Function, Reach
 
 Listener: TypeAlias = Callable[[str, str, str | None], str | None]
@@ -78,17 +78,19 @@ def watched_components(components: Iterable[tuple[str, str]]) -> list[Reach]:
 
 @contextmanager
 def reporting_reads(
-    functions: Collection[Function], listener: Listener, ignored: Collection[str] = ()
+    functions: Collection[Function], listener: Listener, named: Collection[str] = ()
 ) -> Iterator[None]:
     """Call *listener* for each path that watched *functions* read or look for in a `with` block.
 
-    Their earlier reads, other than of the *ignored* paths, are reported first. The functions may
-    have kept what they read when the scenario was checked, or in an earlier run.
+    Their earlier reads are reported first, because the functions may have kept what they read when
+    the scenario was checked, or in an earlier run. Those of the *named* paths get the kind `NAMED`.
     """
     for function in functions:
         reads = _reads.get(function, {})
         for (kind, path), value in list(reads.items()):
-            if os.path.realpath(path) not in ignored:
+            if os.path.realpath(path) in named:
+                listener(NAMED, path, None)
+            else:
                 reads[kind, path] = listener(kind, path, value)
     entry = functions, listener
     _listeners.append(entry)

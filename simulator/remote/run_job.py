@@ -33,7 +33,8 @@ from bosphorus.simulator.remote.code_archive import PLUGINS
 from bosphorus.simulator.remote.job_archive import job_in
 from bosphorus.simulator.remote.remote_task import EXIT_SECONDS, MARKER
 from bosphorus.simulator.runner import execute
-from bosphorus.simulator.sweep.environment import Environment, plugin_components
+from bosphorus.simulator.scenario.tools.plugins import plugin_components
+from bosphorus.simulator.sweep.environment import Environment
 from bosphorus.simulator.sweep.single_job import perform
 
 Send = Callable[[dict[str, Any]], None]

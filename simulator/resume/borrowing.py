@@ -13,16 +13,16 @@ from pathlib import Path
 from time import perf_counter
 from typing import TYPE_CHECKING, Any
 
-from bosphorus.simulator.assembly.inputs import entries_used
 from bosphorus.simulator.identity.input_log import InputLog
 from bosphorus.simulator.learning.optimizers.optimizer import module_update
 from bosphorus.simulator.recording.store import Store, StoreError
 from bosphorus.simulator.registry.plugins import have_changed_state
 from bosphorus.simulator.results.stored_paths import absolute_path
 from bosphorus.simulator.resume.header import Head, read_head
-from bosphorus.simulator.resume.sharing import LENT_STORE, Entry, Offer, SharedTraining
+from bosphorus.simulator.resume.sharing import Entry, Offer, SharedTraining
 from bosphorus.simulator.resume.snapshots import ENDED_EARLY, Snapshots
 from bosphorus.simulator.scenario.tools.changes import learning_depends_on_timing
+from bosphorus.simulator.scenario.tools.plugins import plugin_components
 from bosphorus.simulator.training import Experiment
 from bosphorus.simulator.training.basics.journal.journal import Journal, checksum_of
 from bosphorus.simulator.training.basics.run_info import nodes_with
@@ -53,25 +53,29 @@ class Borrowing:
         self._shared = shared
         self._folder = folder
         self._key = manifest.get('resume_key', '')
-        entries = entries_used(spec.resolved) if 'plugins' in manifest else ()
-        self._plugins = {(entry.source, entry.name) for entry in entries if entry.source}
+        self._plugins = plugin_components(spec) if 'plugins' in manifest else set()
         self._files = [str(absolute_path(path, folder)) for path in manifest.get('files', ())]
         self._layout = 0
         self._depends_on_timing: Callable[[], bool] = lambda: True
         self._tried: Offer | None = None
         self._first_round: tuple[float, float] | None = None  # its end, and the skippable seconds
+        self._arithmetic: int | None = None
         self.is_borrowed = False
 
-    @property
-    def is_awaited(self) -> bool:
-        """Whether later runs of the command need this run's snapshot."""
-        return self._shared is not None and self._shared.is_awaited and not self.is_borrowed
+    def should_lend(self, arithmetic: int) -> bool:
+        """Return whether later runs of the command need a snapshot with this checksum."""
+        shared = self._shared
+        if shared is None or shared.loans is None or self.is_borrowed:
+            return False
+        self._arithmetic = arithmetic
+        return shared.is_worth_a_loan(self._entry(), depends_on_timing=self._depends_on_timing())
 
     def begin(self, setup: RunSetup) -> None:
         """Note what an attempt's cluster decides before the first round."""
         self._layout = layout_of(setup)
         self._depends_on_timing = cache(partial(learning_depends_on_timing, setup))
         self._first_round = None
+        self._arithmetic = None
 
     def borrow(self, store: Store, own: Head) -> Head | None:
         """Copy a snapshot into *store*, and return the head to start from. A run tries only one."""
@@ -80,7 +84,8 @@ class Borrowing:
         for offer in self._shared.offers(self._layout):
             if self.has_changed_plugins():  # an earlier run has collected output, as this one will
                 return None
-            if InputLog(offer.folder, self._files).changes():
+            inputs = InputLog(offer.folder, self._files)
+            if inputs.changes() or inputs.has_edited_cluster_file():
                 continue
             with suppress(StoreError):
                 if head := _copy_snapshot(offer, store, own):
@@ -88,6 +93,14 @@ class Borrowing:
                     self.is_borrowed = True
                     return head
         return None
+
+    def forget_attempt(self) -> None:
+        """Prepare for another attempt at the run."""
+        self.is_borrowed = False
+        if self._shared is not None and self.has_changed_plugins():
+            # A script's variables cannot be reset, so its user must run it again.
+            self._shared.forget()
+            self._shared = None
 
     def prepare(self, journal: Journal, experiment: Experiment) -> None:
         """Tell a new journal where the user's objects come from."""
@@ -130,14 +143,22 @@ class Borrowing:
         if shared is None:
             snapshots.finish()
             return
+        if self._tried is not None and not self.is_borrowed and self._depends_on_timing():
+            shared.end_loans()  # the runs that agreed did so by chance
         is_offered = snapshots.is_portable and not self.has_changed_plugins()
-        lent_store = self._folder / LENT_STORE if is_offered and self.is_awaited else None
-        place = snapshots.finish(lent_store)
-        snapshot = place if is_offered else ''
-        if snapshot or self._tried is not None:
-            tried = self._tried and sorted(self._tried.differences)
-            entry = Entry('', self._key, self._layout, shared.cluster, snapshot, tried)
-            shared.add(self._folder, entry._replace(has_replayed=self.is_borrowed))
+        store = snapshots.finish(shared.new_loan() if is_offered else None)
+        offered = store if is_offered else None
+        if offered or self._tried is not None or self._arithmetic is not None:
+            shared.add(self._folder, offered, self._entry())
+
+    def _entry(self) -> Entry:
+        assert self._shared is not None  # noqa: S101 - only such a run is listed
+        return Entry(
+            *('', self._key, self._layout, self._shared.cluster),
+            tried=self._tried and sorted(self._tried.differences),
+            has_replayed=self.is_borrowed,
+            arithmetic=self._arithmetic,
+        )
 
 
 def layout_of(setup: RunSetup) -> int:

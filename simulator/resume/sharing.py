@@ -11,17 +11,14 @@ import os
 from collections.abc import Iterator, Mapping, Sequence
 from contextlib import suppress
 from pathlib import Path
+from secrets import token_hex
 from typing import NamedTuple
 
 from bosphorus.simulator.diagnostics.errors import RunFolderError
-from bosphorus.simulator.recording.store import STORE, Store
 from bosphorus.simulator.results.traces import read_manifest
 
 FOLDER = '.trainings'
 """The folder of the indexes, in the results folder."""
-
-LENT_STORE = '.lent.tmp'
-"""A lent store, in its run's folder. If a kill leaves it there, it is deleted with the run."""
 
 MAX_FAILURES = 2  # more than the successes, after which a change of the cluster is not tried again
 
@@ -32,27 +29,30 @@ class Entry(NamedTuple):
     Attributes
     ----------
     folder : str
-        Relative to the index.
+        Relative to the results folder.
     key : str
         Its resume key.
     layout : int
         A checksum of the nodes' ids, data shards and roles.
     cluster : mapping of str to str
         A hash of each key of its `cluster`.
-    snapshot : {'kept', 'lent', ''}
-        Where other runs find its snapshot, if they may replay it.
+    store : str
+        The file of its snapshot, likewise, if other runs may replay it.
     tried : sequence of str, optional
         The keys of `cluster` in which it differs from the run that it has tried to replay.
     has_replayed : bool
+    arithmetic : int, optional
+        A checksum of the steps that it has computed.
     """
 
     folder: str
     key: str
     layout: int
     cluster: Mapping[str, str]
-    snapshot: str = ''
+    store: str = ''
     tried: Sequence[str] | None = None
     has_replayed: bool = False
+    arithmetic: int | None = None
 
 
 class Offer(NamedTuple):
@@ -73,14 +73,14 @@ class SharedTraining(NamedTuple):
         The file that lists those that have finished, with one `Entry` per line.
     cluster : mapping of str to str
         A hash of each key of this run's `cluster`.
-    is_awaited : bool
-        Whether the command has more such runs. A snapshot that the run would not keep is then
-        *lent*: it stays until `release`.
+    loans : Path, optional
+        A folder, if the command has more such runs. A snapshot that the run would not keep may be
+        *lent* to them: it stays in that folder until `release`.
     """
 
     index_file: Path
     cluster: Mapping[str, str]
-    is_awaited: bool = False
+    loans: Path | None = None
 
     def offers(self, layout: int) -> Iterator[Offer]:
         """Yield the runs that are worth trying: the most similar cluster, then the latest run."""
@@ -88,50 +88,67 @@ class SharedTraining(NamedTuple):
         trials = [
             (set(item.tried), item.has_replayed) for item in entries if item.tried is not None
         ]
-        offered = [entry for entry in reversed(entries) if entry.snapshot]
+        offered = [entry for entry in reversed(entries) if entry.store]
         for entry in sorted(offered, key=lambda entry: len(self._differences(entry))):
             differences = self._differences(entry)
             outcomes = [has_replayed for tried, has_replayed in trials if tried <= differences]
-            if outcomes.count(False) - outcomes.count(True) >= MAX_FAILURES:
+            if _has_failed_often(outcomes):
                 continue
-            folder = self._folder_of(entry)
-            store = folder / (LENT_STORE if entry.snapshot == 'lent' else STORE)
+            folder, store = self._path_of(entry.folder), self._path_of(entry.store)
             if os.path.isfile(store) and _is_finished(folder):  # noqa: PTH113 - it raises no error
                 yield Offer(folder, store, entry.key, differences)
 
-    def add(self, folder: Path, entry: Entry) -> None:
-        """List the run in *folder*."""
-        try:
-            relative = Path(os.path.relpath(folder, self.index_file.parent))
-            entry = entry._replace(folder=relative.as_posix())
+    def is_worth_a_loan(self, own: Entry, *, depends_on_timing: bool) -> bool:
+        """Return whether later runs can be expected to replay the run with the entry *own*.
+
+        If timing may change what is learned, there must be earlier runs, all with the same
+        arithmetic. In an asynchronous sweep, two similar clusters often agree by chance.
+        """
+        earlier = [entry for entry in self._entries() if entry.layout == own.layout]
+        checksums = {entry.arithmetic for entry in earlier} - {None}
+        if depends_on_timing and checksums != {own.arithmetic}:
+            return False
+        trials = [entry for entry in (*earlier, own) if entry.tried is not None]
+        return not _has_failed_often([entry.has_replayed for entry in trials])
+
+    def new_loan(self) -> Path | None:
+        """Return an unused path for a lent store."""
+        return self.loans and self.loans / f'{self.index_file.stem}.{token_hex(8)}.db'
+
+    def add(self, folder: Path, store: Path | None, entry: Entry) -> None:
+        """List the run in *folder*, which offers the snapshot in *store*."""
+        with suppress(OSError, ValueError):  # the other runs then train
+            offered = '' if store is None else self._relative(store)
+            entry = entry._replace(folder=self._relative(folder), store=offered)
             self.index_file.parent.mkdir(exist_ok=True)
             with self.index_file.open('a', encoding='utf-8') as file:
                 file.write(f'{json.dumps(entry)}\n')
-        except (OSError, ValueError):  # the other runs then train
-            Store(folder / LENT_STORE).remove()
+
+    def end_loans(self) -> None:
+        """Delete the stores that the command has lent for this training."""
+        with suppress(OSError):
+            for store in [*self.loans.glob(f'{self.index_file.stem}.*')] if self.loans else ():
+                store.unlink()
 
     def release(self) -> None:
-        """Delete the lent stores, and the index unless a run has kept its snapshot."""
-        if not self.index_file.parent.is_dir():
-            return
-        entries = self._entries()
+        """End the loans, and delete the index unless it lists another snapshot."""
+        self.end_loans()
         with suppress(OSError, ValueError):
-            for entry in entries:
-                if entry.snapshot == 'lent':
-                    Store(self._folder_of(entry) / LENT_STORE).remove()
-            kept = (entry for entry in entries if entry.snapshot == 'kept')
-            if not any((self._folder_of(entry) / STORE).exists() for entry in kept):
-                self.index_file.unlink(missing_ok=True)
-                self.index_file.parent.rmdir()  # unless it has other indexes
+            stores = (self._path_of(entry.store) for entry in self._entries() if entry.store)
+            if not any(map(Path.exists, stores)):
+                self.index_file.unlink()
+                self.index_file.parent.rmdir()  # unless it has other files
 
     def forget(self) -> None:
-        """Delete the lent stores and the index, so that the next run trains."""
-        self.release()
+        """Delete the index, so that the next run trains."""
         with suppress(OSError):
             self.index_file.unlink()
 
-    def _folder_of(self, entry: Entry) -> Path:
-        return self.index_file.parent.parent / entry.folder.removeprefix('../')
+    def _relative(self, path: Path) -> str:
+        return Path(os.path.relpath(path, self.index_file.parent.parent)).as_posix()
+
+    def _path_of(self, relative: str) -> Path:
+        return self.index_file.parent.parent / relative
 
     def _differences(self, entry: Entry) -> frozenset[str]:
         return frozenset(key for key, _ in self.cluster.items() ^ entry.cluster.items())
@@ -145,6 +162,10 @@ class SharedTraining(NamedTuple):
         return entries
 
 
+def _has_failed_often(outcomes: Sequence[bool]) -> bool:
+    return outcomes.count(False) - outcomes.count(True) >= MAX_FAILURES
+
+
 def _is_finished(folder: Path) -> bool:
     """Return whether a run has passed its last checks, such as that of its inputs."""
     try:
@@ -154,7 +175,7 @@ def _is_finished(folder: Path) -> bool:
 
 
 def _parse_entry(line: bytes) -> Entry:
-    folder, key, layout, cluster, snapshot, tried, has_replayed = json.loads(line)
+    folder, key, layout, cluster, store, tried, has_replayed, arithmetic = json.loads(line)
     hashes = {name: str(value) for name, value in dict(cluster).items()}
     keys = None if tried is None else [*map(str, tried)]
-    return Entry(str(folder), key, layout, hashes, snapshot, keys, has_replayed)
+    return Entry(str(folder), key, layout, hashes, str(store), keys, has_replayed, arithmetic)

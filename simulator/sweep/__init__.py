@@ -14,7 +14,7 @@ from bosphorus.simulator.recording.recency import mark_reused
 from bosphorus.simulator.sweep.inputs import stored_result
 from bosphorus.simulator.sweep.job import Execute, Job, Outcome, Watcher
 from bosphorus.simulator.sweep.parallelism import gpu_processes, run_adaptively, split_by_device
-from bosphorus.simulator.sweep.shared_training import Trainings
+from bosphorus.simulator.sweep.shared_training import Trainings, current_loans
 from bosphorus.simulator.sweep.signals import stoppable
 from bosphorus.simulator.sweep.single_job import perform
 from bosphorus.simulator.sweep.starter import WorkerStarter
@@ -74,7 +74,7 @@ def sweep(
     skipped = [outcome for job in jobs if (outcome := _stored_outcome(job)) is not None]
     outcomes = {outcome.job.folder: outcome for outcome in skipped}
     mark_reused(outcomes)
-    trainings = Trainings([job for job in jobs if job.folder not in outcomes])
+    trainings = Trainings([job for job in jobs if job.folder not in outcomes], current_loans())
     pending = trainings.jobs
     if pending and elsewhere is None:
         _compile(watcher)
@@ -82,15 +82,16 @@ def sweep(
     if pending and elsewhere is not None:
         results = elsewhere(pending, watcher)
     elif processes is None:
-        results = _run_automatically(pending, execute, start, watcher, memory)
+        results = _run_automatically(trainings, execute, start, watcher, memory)
     elif processes > 1:
-        results = supervise(pending, start, processes, watcher)
+        results = supervise(pending, trainings, start, processes, watcher)
     else:
         results = _run_serially(pending, execute, watcher)
     # close the generator on an interrupt, so that its workers stop now and not on collection
-    with stoppable(), closing(trainings), closing(results):
+    with stoppable(), closing(results):
         executed = _await_others(_run_declined(results, execute, watcher), execute, watcher)
-        for outcome in chain(skipped, trainings.releasing(executed)):
+        for outcome in chain(skipped, executed):
+            trainings.ended(outcome.job)
             outcomes[outcome.job.folder] = outcome
             watcher.ended(outcome)
     return [outcomes[job.folder] for job in jobs]
@@ -105,21 +106,21 @@ def _stored_outcome(job: Job) -> Outcome | None:
 
 
 def _run_automatically(
-    jobs: Sequence[Job],
+    trainings: Trainings,
     execute: Execute,
     start: Callable[[], Worker],
     watcher: Watcher,
     memory: Callable[[Sequence[Job]], float],
 ) -> Generator[Outcome, None, None]:
     """Execute the jobs that use a GPU, and then the others, each in as many processes as fit."""
-    on_gpu, on_cpu = split_by_device(jobs)
+    on_gpu, on_cpu = split_by_device(trainings.jobs)
     if on_gpu:
         if (processes := gpu_processes(on_gpu, memory)) > 1:
             watcher.parallelized(processes)
-            yield from supervise(on_gpu, start, processes, watcher, shrink=True)
+            yield from supervise(on_gpu, trainings, start, processes, watcher, shrink=True)
         else:
             yield from _run_serially(on_gpu, execute, watcher)
-    yield from run_adaptively(on_cpu, execute, start, watcher, memory)
+    yield from run_adaptively(on_cpu, trainings, execute, start, watcher, memory)
 
 
 def _run_serially(

@@ -6,10 +6,10 @@ from collections.abc import Mapping, Sequence
 from pathlib import Path
 from typing import NamedTuple
 
-from bosphorus.simulator.assembly.inputs import entries_used
 from bosphorus.simulator.identity.torch_state import torch_state
 from bosphorus.simulator.recording.identity import numerical_versions
 from bosphorus.simulator.scenario import RunSpec
+from bosphorus.simulator.scenario.tools.plugins import plugin_components
 from bosphorus.simulator.signatures import Plugin
 
 
@@ -92,8 +92,3 @@ def may_use_torch(spec: RunSpec) -> bool:
 def _needs_torch(spec: RunSpec) -> bool:
     learning = spec.scenario.learning
     return bool(learning and (learning.backend == 'torch' or learning.model.properties.needs_torch))
-
-
-def plugin_components(spec: RunSpec) -> set[tuple[str, str]]:
-    """Return a (source, name) pair for each plug-in component that a run uses."""
-    return {(entry.source, entry.name) for entry in entries_used(spec.resolved) if entry.source}

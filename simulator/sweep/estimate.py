@@ -17,6 +17,7 @@ from bosphorus.simulator.recording import Progress, RunFolder
 from bosphorus.simulator.recording.folder import reason
 from bosphorus.simulator.recording.store import STORE
 from bosphorus.simulator.resume.growth import collect_growth
+from bosphorus.simulator.sweep.inputs import fresh_spec
 from bosphorus.simulator.sweep.job import Execute, Job
 from bosphorus.simulator.sweep.single_job import one_thread
 
@@ -108,6 +109,7 @@ def trial(job: Job, execute: Execute, patience: float = 1.5) -> Estimate:
     BosphorusError
         If the run fails.
     """
+    spec = fresh_spec(job)
     gauge = Gauge(patience)
     earlier_peak = peak_memory()
     with tempfile.TemporaryDirectory() as place, collect_growth() as growths:
@@ -115,7 +117,7 @@ def trial(job: Job, execute: Execute, patience: float = 1.5) -> Estimate:
         ended = False
         with suppress(TrialTimeout), one_thread(), RunFolder(folder).writing(job.identity) as run:
             try:
-                run.finish(execute(job.spec, folder, progress=gauge))
+                run.finish(execute(spec, folder, progress=gauge))
             except RuntimeError as error:
                 if device_advice(error):  # no bug, so it needs no traceback
                     raise BosphorusError(reason(error)) from error

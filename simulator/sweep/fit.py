@@ -25,11 +25,15 @@ from bosphorus.simulator.units import format_bytes
 
 @dataclass(frozen=True)
 class StudyNeeds:
-    """The peak needs in bytes, if *processes* of the *runs* write into the folder *out* at once."""
+    """The peak needs in bytes, if *processes* of the *runs* write into the folder *out* at once.
+
+    *lent* is the peak size of the snapshots that runs keep only for later runs to replay.
+    """
 
     runs: Sequence[Resources]
     processes: int
     out: Path
+    lent: float = 0.0
 
     @property
     def memory(self) -> float:
@@ -44,9 +48,8 @@ class StudyNeeds:
     @property
     def _snapshots(self) -> float:
         kept = sum(run.snapshot for run in self.runs if run.snapshot <= run.max_kept)
-        return kept + self._at_once(
-            run.snapshot for run in self.runs if run.snapshot > run.max_kept
-        )
+        running = self._at_once(run.snapshot for run in self.runs if run.snapshot > run.max_kept)
+        return kept + max(running, self.lent)
 
     @property
     def _offloaded(self) -> float:

@@ -17,7 +17,6 @@ from bosphorus.simulator.recording.curve_points import CurvePoint
 from bosphorus.simulator.results.traces import SUMMARY, Status
 
 if TYPE_CHECKING:
-    from bosphorus.simulator.resume.resumption import ChangedPluginsError
     from bosphorus.simulator.resume.sharing import SharedTraining
 
 
@@ -32,8 +31,6 @@ class Execute(Protocol):
         progress: Callable[[Progress], None] | None,
         evaluated: Callable[[CurvePoint], None] | None = None,
         shared: SharedTraining | None = None,
-        resets_plugins: bool = False,
-        after: ChangedPluginsError | None = None,
     ) -> dict[str, Any]:
         """Run *spec*, write its traces and model to *folder*, and return its metrics."""
 
@@ -56,8 +53,9 @@ class Job:
         Whether the run reports each evaluation to the watcher.
     token : str
         A random string that differs between requests with plug-ins.
-    sweep_files : frozenset of str
-        The real paths of the input files that any run of the scenario names.
+    sweep_files, cluster_files : frozenset of str
+        The real paths of the input files that any run of the scenario names, and of those in its
+        `cluster`.
     is_successor : bool
         Whether the ID was derived from that of a stored run whose logged inputs have changed.
     device : str
@@ -75,6 +73,7 @@ class Job:
     observed: bool = False
     token: str = ''
     sweep_files: frozenset[str] = frozenset()
+    cluster_files: frozenset[str] = frozenset()
     is_successor: bool = False
     device: str = AUTO
     gpus: tuple[str, ...] = ()

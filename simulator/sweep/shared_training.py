@@ -4,61 +4,180 @@ from __future__ import annotations
 
 import os
 from collections import Counter, defaultdict
-from collections.abc import Hashable, Iterable, Iterator, Sequence
-from contextlib import contextmanager
+from collections.abc import Hashable, Iterator, Mapping, Sequence
+from contextlib import closing, contextmanager
 from contextvars import ContextVar
-from dataclasses import replace
+from dataclasses import dataclass, field, replace
 from pathlib import Path
 from typing import TYPE_CHECKING
 
 from bosphorus.simulator.recording import Progress
 from bosphorus.simulator.recording.curve_points import CurvePoint
-from bosphorus.simulator.sweep.job import Job, Outcome
+from bosphorus.simulator.sweep.job import Job
 
 if TYPE_CHECKING:
-    from bosphorus.simulator.resume.sharing import SharedTraining
+    from bosphorus.simulator.resume.loans import Loans
 
 MIN_SAVING = 0.5
 """The fraction of a run that a replay must save, for a run to leave a core idle and wait for it."""
 
-_KEPT = ContextVar[tuple[Path | None, dict[Path, 'SharedTraining']]]('trainings')
+_LOANS = ContextVar['Loans | None']('loans', default=None)
 
 
 @contextmanager
-def keeping_trainings(out: Path | None) -> Iterator[None]:
-    """Let the later sweeps in a `with` block replay the short runs in the results folder *out*.
+def lending(out: Path, *, across_sweeps: bool = False) -> Iterator[None]:
+    """Let the sweeps in a `with` block replay runs that keep no snapshot. See `Loans`."""
+    from bosphorus.simulator.resume.loans import Loans
 
-    Runs in its subfolders, such as the trials of a search, are not kept for them.
+    with closing(Loans(out, across_sweeps=across_sweeps)) as loans:
+        token = _LOANS.set(loans)
+        try:
+            yield
+        finally:
+            _LOANS.reset(token)
+
+
+def current_loans() -> Loans | None:
+    """Return the loans of the enclosing `lending` block."""
+    return _LOANS.get()
+
+
+@dataclass(eq=False)
+class _Training:
+    """The jobs of a sweep that may share a training.
+
+    Attributes
+    ----------
+    jobs, held : list of Job
+        All of them in order, and those that wait for another.
+    started : int
+        The number of jobs that have started.
+    has_failed : bool
+        Whether a job has trained although it was expected to replay.
     """
-    kept: dict[Path, SharedTraining] = {}
-    token = _KEPT.set((out, kept))
-    try:
-        yield
-    finally:
-        _KEPT.reset(token)
-        for shared in kept.values():
-            shared.release()
+
+    jobs: list[Job] = field(default_factory=list)
+    held: list[Job] = field(default_factory=list)
+    started: int = 0
+    has_failed: bool = False
 
 
-def training_groups(jobs: Sequence[Job]) -> dict[Path, Hashable]:
-    """Return a key per job's folder, which is equal for the jobs that may share a training."""
-    by_index = defaultdict[Path, list[tuple[Job, str]]](list)
+class Trainings:
+    """Tracks which *jobs* of a sweep train, which replay, and which wait for another.
+
+    Attributes
+    ----------
+    jobs : list of Job
+        The same jobs. With *loans*, those that others may replay can lend their snapshots.
+    is_replay : bool
+        Whether the job that has started last is expected to replay an earlier one.
+    """
+
+    def __init__(self, jobs: Sequence[Job], loans: Loans | None = None):
+        self._loans = loans
+        self._trainings = _find_trainings(jobs)  # by the job's folder
+        self._savings: dict[_Training, float] = {}  # per job that has not started
+        self._unfinished = Counter(job.shared.index_file for job in jobs if job.shared)
+        self.jobs = [*map(self._with_loans, jobs)]
+        self.is_replay = False
+
+    def _with_loans(self, job: Job) -> Job:
+        if self._loans is None or job.shared is None:
+            return job
+        is_last = job is self._trainings[job.folder].jobs[-1]
+        return replace(job, shared=self._loans.admit(job.shared, job.folder, is_last=is_last))
+
+    def hold_followers(self, jobs: Sequence[Job]) -> list[Job]:
+        """Return the first of *jobs* per training. The others wait for it."""
+        leaders: dict[_Training, Job] = {}
+        for job in jobs:
+            training = self._trainings[job.folder]
+            if leaders.setdefault(training, job) is not job:
+                training.held.append(job)
+        return [*leaders.values()]
+
+    def started(self, job: Job) -> None:
+        """Count the start of a *job* that runs while no other does."""
+        training = self._trainings[job.folder]
+        training.started += 1
+        self.is_replay = training in self._savings
+        if training.started == len(training.jobs):
+            self._savings.pop(training, None)
+
+    def receive(self, job: Job, message: Progress | CurvePoint) -> list[Job]:
+        """Note the saving that *job* reports, and return the jobs that should not wait for it."""
+        if not isinstance(message, Progress) or message.saving is None:
+            return []
+        training = self._trainings[job.folder]
+        if message.saving:  # a replay reports none
+            if self.is_replay:  # it trains after all, and so may the others
+                self._savings.pop(training, None)
+                training.has_failed = True
+            elif training.started < len(training.jobs) and not training.has_failed:
+                self._savings[training] = message.saving
+            self.is_replay = False
+        return self.stop_holding(job) if message.saving < MIN_SAVING else []
+
+    def stop_holding(self, job: Job) -> list[Job]:
+        """Return the jobs that have waited for *job*, which has ended or is not worth the wait."""
+        training = self._trainings[job.folder]
+        held, training.held = training.held, []
+        return held
+
+    def ended(self, job: Job) -> None:
+        """Delete the lent snapshots of a training after its last job."""
+        if self._loans is not None and job.shared is not None and job.folder in self._trainings:
+            self._unfinished[job.shared.index_file] -= 1
+            if not self._unfinished[job.shared.index_file]:
+                self._loans.release(job.shared)
+
+    @property
+    def saved_runs(self) -> int:
+        """The number of whole runs that replays will save among the jobs that have not started."""
+        savings = self._savings.items()
+        return int(sum(saving * (len(item.jobs) - item.started) for item, saving in savings))
+
+    def expected_replays(self) -> set[Path]:
+        """Return the folders of the jobs that have an earlier job or a stored run to replay."""
+        return {
+            job.folder
+            for job in self.jobs
+            if job.folder != self._trainings[job.folder].jobs[0].folder or _has_stored_training(job)
+        }
+
+    def peak_lent_bytes(self, sizes: Mapping[Path, float]) -> float:
+        """Return the disk space of loans, given the snapshots' *sizes* by the folders of jobs."""
+        lent: dict[_Training, float] = {}
+        peak = 0.0
+        for job in self.jobs:
+            training = self._trainings[job.folder]
+            if training in lent:  # a replay works on a copy
+                peak = max(peak, sum(lent.values()) + lent[training])
+            lent.setdefault(training, sizes.get(job.folder, 0.0))
+            if job.folder == training.jobs[-1].folder:
+                del lent[training]
+        return peak
+
+
+def _find_trainings(jobs: Sequence[Job]) -> dict[Path, _Training]:
+    """Return the training of each job by its folder."""
+    topologies = defaultdict[Path, dict[str, Job]](dict)  # an example of each, per index
     for job in jobs:
         if job.shared is not None:
-            by_index[job.shared.index_file].append((job, job.shared.cluster.get('topology', '')))
-    groups: dict[Path, Hashable] = {job.folder: job.folder for job in jobs}
-    for index, members in by_index.items():
-        examples = {topology: job for job, topology in members}
-        shards = {key: len(examples) > 1 and _shard_count(job) for key, job in examples.items()}
-        groups |= {job.folder: (index, shards[topology]) for job, topology in members}
-    return groups
-
-
-def expected_replays(jobs: Sequence[Job]) -> set[Path]:
-    """Return the folders of the jobs that have an earlier job or a stored run to replay."""
-    leaders = Followers(jobs).leaders
-    trained = {job.folder for job in leaders if not _has_stored_training(job)}
-    return {job.folder for job in jobs} - trained
+            topologies[job.shared.index_file][job.shared.cluster.get('topology', '')] = job
+    shard_counts = {
+        (index, topology): len(examples) > 1 and _shard_count(job)
+        for index, examples in topologies.items()
+        for topology, job in examples.items()
+    }
+    by_key = defaultdict[Hashable, _Training](_Training)
+    for job in jobs:
+        key: Hashable = job.folder
+        if job.shared is not None:
+            index = job.shared.index_file
+            key = index, shard_counts[index, job.shared.cluster.get('topology', '')]
+        by_key[key].jobs.append(job)
+    return {job.folder: training for training in by_key.values() for job in training.jobs}
 
 
 def _has_stored_training(job: Job) -> bool:
@@ -74,119 +193,3 @@ def _shard_count(job: Job) -> int:
     from bosphorus.simulator.assembly.setup import build_setup
 
     return build_setup(job.spec.scenario).shard_count
-
-
-class Trainings:
-    """The lent snapshots of one sweep.
-
-    Attributes
-    ----------
-    jobs : list of Job
-        The sweep's jobs, of which those that others may replay are marked as awaited.
-    """
-
-    def __init__(self, jobs: Sequence[Job]):
-        groups = training_groups(jobs)
-        later = Counter(groups.values())
-        out, kept = _KEPT.get((None, {}))
-        kept |= {
-            job.shared.index_file: job.shared
-            for job in jobs
-            if job.shared and job.folder.parents[2] == out
-        }
-        self._shared = {
-            job.shared.index_file: job.shared
-            for job in jobs
-            if job.shared and job.shared.index_file not in kept
-        }
-        self._unfinished = Counter(job.shared.index_file for job in jobs if job.shared)
-        self.jobs = []
-        for job in jobs:
-            later[groups[job.folder]] -= 1
-            if job.shared and (later[groups[job.folder]] or job.folder.parents[2] == out):
-                self.jobs.append(replace(job, shared=job.shared._replace(is_awaited=True)))
-            else:
-                self.jobs.append(job)
-
-    def releasing(self, outcomes: Iterable[Outcome]) -> Iterator[Outcome]:
-        """Yield *outcomes*, and delete the lent snapshots of a training after its last job."""
-        for outcome in outcomes:
-            if (shared := outcome.job.shared) and shared.index_file in self._shared:
-                self._unfinished[shared.index_file] -= 1
-                if not self._unfinished[shared.index_file]:
-                    self._shared.pop(shared.index_file).release()
-            yield outcome
-
-    def close(self) -> None:
-        """Delete the remaining lent snapshots."""
-        while self._shared:
-            self._shared.popitem()[1].release()
-
-
-class Savings:
-    """Predicts how much work is left in *jobs*, which run one after another.
-
-    Attributes
-    ----------
-    is_replay : bool
-        Whether the latest job replays an earlier one.
-    """
-
-    def __init__(self, jobs: Sequence[Job]):
-        self._groups = training_groups(jobs)
-        self._waiting = Counter(self._groups.values())
-        self._savings: dict[Hashable, float] = {}
-        self._has_failed: set[Hashable] = set()
-        self.is_replay = False
-
-    def started(self, job: Job) -> None:
-        """Count the start of *job*."""
-        group = self._groups[job.folder]
-        self._waiting[group] -= 1
-        self.is_replay = group in self._savings
-        if not self._waiting[group]:
-            self._savings.pop(group, None)
-
-    def receive(self, job: Job, message: Progress | CurvePoint) -> None:
-        """Take note of the saving that the running *job* reports. A replay reports none."""
-        if not isinstance(message, Progress) or not message.saving:
-            return
-        group = self._groups[job.folder]
-        if self.is_replay:  # it trains after all, and so may the others
-            self._savings.pop(group, None)
-            self._has_failed.add(group)
-        elif self._waiting[group] and group not in self._has_failed:
-            self._savings[group] = message.saving
-        self.is_replay = False
-
-    @property
-    def runs(self) -> int:
-        """The number of whole runs that replays will save among the jobs that have not started."""
-        return int(sum(saving * self._waiting[group] for group, saving in self._savings.items()))
-
-
-class Followers:
-    """Holds back the jobs that can replay the first job of their training.
-
-    Attributes
-    ----------
-    leaders : list of Job
-        The first job of each training.
-    """
-
-    def __init__(self, jobs: Sequence[Job]):
-        groups = training_groups(jobs)
-        members = defaultdict[Hashable, list[Job]](list)
-        for job in jobs:
-            members[groups[job.folder]].append(job)
-        self.leaders = [first for first, *_ in members.values()]
-        self._held = {first.folder: others for first, *others in members.values()}
-
-    def release(self, job: Job) -> list[Job]:
-        """Return the jobs that have waited for *job*, which has ended or is not worth the wait."""
-        return self._held.pop(job.folder, [])
-
-    def receive(self, job: Job, message: Progress | CurvePoint) -> list[Job]:
-        """Return the jobs that need not wait any longer, given a report from *job*."""
-        saving = message.saving if isinstance(message, Progress) else None
-        return self.release(job) if saving is not None and saving < MIN_SAVING else []

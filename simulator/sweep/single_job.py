@@ -206,7 +206,7 @@ def perform(
             if (summary := stored_result(job)) is not None:
                 return Outcome(job, 'finished', summary, skipped=True)
             with folder.attempt(job.identity, attempt) as run, using_device(job.device):
-                metrics = _replay_or_train(job, execute, send)
+                metrics = _execute_afresh(job, execute, send)
                 return Outcome(job, 'finished', run.finish(metrics))
     except FolderBusyError:
         return Outcome(job, 'running')
@@ -217,25 +217,11 @@ def perform(
         return Outcome.failure(job, f'{reason(error)}\n{lines}' if lines else reason(error))
 
 
-def _replay_or_train(job: Job, execute: Execute, tell: Tell) -> dict[str, Any]:
-    from bosphorus.simulator.resume.resumption import ChangedPluginsError
-
-    if 'plugins' in job.identity.notes:
-        execute = partial(execute, resets_plugins=True)
-    shared = job.shared if job.folder.name == job.identity.id else None  # else it is remote
-    attempt = partial(execute, shared=shared) if shared else execute
-    while True:
-        try:
-            return _execute_afresh(job, attempt, tell)
-        except ChangedPluginsError as error:
-            attempt = partial(execute, after=error.with_traceback(None))  # frees the attempt
-        if shared:
-            shared.forget()  # a script's variables cannot be reset, so its user must run it again
-
-
 def _execute_afresh(job: Job, execute: Execute, tell: Tell) -> dict[str, Any]:
     """Reset the job's plug-ins, execute it, and return its metrics."""
     spec = fresh_spec(job)
+    if job.shared and job.folder.name == job.identity.id:  # else it is remote
+        execute = partial(execute, shared=job.shared)
     with unchanged_inputs(job), watched_memory(), logging_inputs(job, tell) as report:
         if job.observed:
             execute = partial(execute, evaluated=report)

@@ -15,7 +15,7 @@ from bosphorus.simulator.host.threads import core_count
 from bosphorus.simulator.recording import Progress, RunFolder
 from bosphorus.simulator.recording.curve_points import CurvePoint
 from bosphorus.simulator.sweep.job import Job, Outcome, Watcher
-from bosphorus.simulator.sweep.shared_training import Followers
+from bosphorus.simulator.sweep.shared_training import Trainings
 from bosphorus.simulator.sweep.worker import Task, Worker
 
 ATTEMPTS = 4
@@ -26,6 +26,7 @@ _GRACE = 25.0  # seconds that workers get to save a snapshot and their traces; S
 
 def supervise(
     jobs: Sequence[Job],
+    trainings: Trainings,
     start: Callable[[], Worker],
     processes: int,
     watcher: Watcher,
@@ -45,18 +46,18 @@ def supervise(
     KeyboardInterrupt
         On Ctrl-C, after the workers have flushed their traces and exited.
     """
-    followers = Followers(jobs)
-    waiting = deque(Task(job, 1) for job in followers.leaders)
+    waiting = deque(Task(job, 1) for job in trainings.hold_followers(jobs))
     workers: list[Worker] = []
 
     def receive(job: Job, message: Progress | CurvePoint) -> None:
         watcher.receive(job, message)
-        waiting.extend(Task(other, 1) for other in followers.receive(job, message))
+        waiting.extend(Task(other, 1) for other in trainings.receive(job, message))
 
     def ended(outcomes: Iterator[Outcome]) -> Iterator[Outcome]:
         for outcome in outcomes:
             # They go first, so that the snapshot that is lent to them is soon deleted.
-            waiting.extendleft(Task(other, 1) for other in followers.release(outcome.job)[::-1])
+            followers = trainings.stop_holding(outcome.job)
+            waiting.extendleft(Task(other, 1) for other in reversed(followers))
             yield outcome
 
     try:

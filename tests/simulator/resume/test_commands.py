@@ -59,7 +59,7 @@ def test_switching_to_worker_processes_is_no_restart(tmp_path, monkeypatch, caps
         forecast.processes = 2
         raise parallelism._RestartInWorkersError
 
-    def supervise(jobs, start, processes, watcher, shrink):
+    def supervise(jobs, trainings, start, processes, watcher, shrink):
         return _run_serially(jobs, execute, watcher)
 
     monkeypatch.setattr(parallelism._Forecast, 'observe', switch)

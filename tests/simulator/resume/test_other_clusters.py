@@ -4,7 +4,11 @@ import errno
 import json
 import os
 import shutil
+import signal
+import subprocess
+import sys
 from pathlib import Path
+from pkgutil import resolve_name
 
 import pytest
 import yaml
@@ -16,9 +20,11 @@ from bosphorus.simulator.recording.folder import note
 from bosphorus.simulator.recording.store import STORE
 from bosphorus.simulator.results.traces import read_manifest
 from bosphorus.simulator.resume import snapshots
-from bosphorus.simulator.resume.sharing import FOLDER, LENT_STORE, MAX_FAILURES, SharedTraining
+from bosphorus.simulator.resume.sharing import FOLDER, MAX_FAILURES
 from bosphorus.simulator.sweep import Watcher
+from bosphorus.simulator.sweep.shared_training import lending
 from bosphorus.simulator.training.basics.journal.journal import Journal
+from bosphorus.simulator.training.basics.journal.trusted import TRUSTED
 from tests.random_runs.clock_plugins import PATHS
 from tests.random_runs.test_other_clusters import PLUGINS
 from tests.simulator.resume.conftest import Attempt, assert_same_results, counting_trainings, digits
@@ -51,8 +57,12 @@ def assert_as_trained(folders, document, tmp_path, **options):
         assert_same_results(folder, expected)
 
 
+def lent_stores(out):
+    return [*Path(out).glob(f'**/{FOLDER}/*/*.db')]
+
+
 def stores(out):
-    return [*Path(out).rglob(STORE), *Path(out).rglob(LENT_STORE)]
+    return [*Path(out).rglob(STORE), *lent_stores(out)]
 
 
 @pytest.fixture
@@ -184,7 +194,8 @@ def test_the_clock_of_a_program_reaches_no_replayed_value(path, tmp_path):
     swept['evaluate']['also'] = [metric]
     folders, trainings = run(swept, tmp_path / 'runs', plugins=[PLUGINS])
     assert_as_trained(folders, swept, tmp_path, plugins=[PLUGINS])
-    assert trainings <= WHOLE + 2 * REPLAY or path not in ('nothing', 'record')
+    # A program may read the clock, so two runs must agree before one lends its snapshot.
+    assert trainings <= 2 * WHOLE + REPLAY or path not in ('nothing', 'record')
 
 
 @slow
@@ -285,13 +296,127 @@ def test_a_metric_collects_its_output_in_every_run(tmp_path):
 
 
 @slow
-def test_a_snapshot_that_a_killed_command_leaves_is_deleted_with_its_run(tmp_path, monkeypatch):
-    monkeypatch.setattr(SharedTraining, 'release', lambda _: None)
-    [folder, *_], _ = run(scenario(vary={'cluster.link.bandwidth': BANDWIDTHS[:2]}), tmp_path)
-    assert stores(tmp_path)
-    shutil.rmtree(folder.parent.parent)
-    assert {path.suffix for path in tmp_path.rglob('*') if path.is_file()} == {'.jsonl'}
-    assert run(scenario(), tmp_path)[1] == WHOLE
+@pytest.mark.parametrize(
+    ('training', 'sections'),
+    [
+        ({'gossip': {'protocol': 'pairwise'}}, {}),
+        ({'parameter_server': {'sync': 'asp'}}, {}),
+        ('parameter_server', {'stop': {'time': '100 ms'}}),
+        ({'clocked': {'path': 'scalar'}}, {}),
+    ],
+    ids=str,
+)
+def test_a_sweep_that_cannot_share_its_training_lends_nothing(
+    training, sections, tmp_path, attempts
+):
+    cluster = {'stragglers': {'lognormal': {'sigma': 0.5}}, 'device': {'speed': '10 Mflop/s'}}
+    swept = scenario(training, cluster=cluster, **sections)
+    swept['vary'] = {'cluster.link.bandwidth': ['1 Mb/s', '4 Mb/s', '16 Mb/s']}
+    lent = []
+    run(swept, tmp_path, plugins=[PLUGINS], callbacks=[lambda _: lent.extend(stores(tmp_path))])
+    assert not lent
+    assert not attempts
+
+
+@slow
+def test_a_timeout_that_never_ends_a_wait_lets_the_third_run_replay(tmp_path, attempts):
+    swept = scenario({'parameter_server': {'sync': {'bsp': {'timeout': '1 h'}}}})
+    swept['vary'] = {'cluster.scale.bandwidth': [1, 2, 3, 4]}
+    folders, trainings = run(swept, tmp_path / 'runs')
+    assert trainings <= 2 * WHOLE + 2 * REPLAY
+    assert_as_trained(folders, swept, tmp_path)
+
+
+KILLED = """
+import os, signal, sys
+from pathlib import Path
+import bosphorus
+
+def kill(event):
+    if [*Path('runs').glob('.trainings/*/*.db')]:
+        os.kill(os.getpid(), signal.SIGKILL)
+
+bosphorus.run('swept.yaml', callbacks=[kill], progress=False)
+"""
+
+
+@slow
+@pytest.mark.skipif(not hasattr(signal, 'SIGKILL'), reason='needs kill -9')
+def test_the_next_command_removes_what_a_killed_one_has_lent(tmp_path):
+    swept = scenario(vary={'cluster.link.bandwidth': BANDWIDTHS[:2]})
+    (tmp_path / 'swept.yaml').write_text(yaml.safe_dump(swept))
+    subprocess.run([sys.executable, '-c', KILLED], cwd=tmp_path, check=False)
+    assert lent_stores(tmp_path)
+    run(scenario('fedavg', name='unrelated', resume=False), tmp_path / 'runs')
+    assert not (tmp_path / 'runs' / FOLDER).exists()
+
+
+@slow
+def test_another_command_leaves_the_loans_of_a_running_one_alone(tmp_path):
+    counts = []
+
+    def start_another(event):
+        if before := lent_stores(tmp_path):
+            with lending(tmp_path):
+                counts.append((len(before), len(lent_stores(tmp_path))))
+
+    swept = scenario(vary={'cluster.link.bandwidth': BANDWIDTHS[:2]})
+    run(swept, tmp_path, callbacks=[start_another])
+    assert set(counts) == {(1, 1)}
+
+
+POWER = """
+import csv
+from functools import cache
+from pathlib import Path
+
+def read():
+    with open(Path(__file__).parent / ('devices' + SUFFIX)) as file:
+        return sum(float(row['watts']) for row in csv.DictReader(file))
+
+SUFFIX = '.csv'
+cached = cache(read)
+
+def watts(view):
+    '''The power of all devices.'''
+    return READ
+
+BOSPHORUS = {'metrics': {'watts': watts}}
+"""
+
+
+@slow
+@pytest.mark.parametrize(('read', 'replays'), [('read()', 0), ('cached()', 0), ('40.0', 1)])
+def test_an_edited_file_of_the_cluster_prevents_a_replay_if_a_plug_in_reads_it(
+    read, replays, tmp_path, long_runs
+):
+    table, plugin = tmp_path / 'devices.csv', tmp_path / 'power.py'
+    plugin.write_text(POWER.replace('READ', read))
+    document = scenario('fedavg', evaluate={'every': '2 rounds', 'also': ['watts']})
+    document['cluster'] = {'topology': {'device_table': {'path': str(table)}}}
+    counts = []
+    for speed, watts in (1, 2), (4, 10):
+        rows = ''.join(f'{device},{speed},10,{watts}\n' for device in range(WORKERS))
+        table.write_text(f'device,speed (GFLOPS),bandwidth (Mb/s),watts\n{rows}')
+        [folder], trainings = run(document, tmp_path / 'runs', plugins=[plugin])
+        counts.append(trainings)
+    metrics = bosphorus.load(folder).table('metrics')
+    assert set(metrics.query('metric == "watts"').value) == {40.0}
+    assert (counts[1] < counts[0]) == replays
+
+
+def test_every_trusted_class_exists():
+    for name in TRUSTED:
+        kind = resolve_name(name)
+        assert f'{kind.__module__}.{kind.__qualname__}' == name
+
+
+@slow
+def test_an_object_of_an_unlisted_class_prevents_a_replay(tmp_path, monkeypatch):
+    others = {name for name in TRUSTED if not name.endswith('.Learning')}
+    monkeypatch.setattr('bosphorus.simulator.training.basics.journal.bindings.TRUSTED', others)
+    swept = scenario(vary={'cluster.link.bandwidth': BANDWIDTHS})
+    assert run(swept, tmp_path)[1] == len(BANDWIDTHS) * WHOLE
 
 
 @slow
@@ -312,7 +437,7 @@ def test_an_all_reduce_that_follows_the_topology_keeps_its_order_of_sums(tmp_pat
 
 
 @slow
-def test_failed_replays_are_not_repeated_for_every_run(tmp_path, attempts):
+def test_failed_replays_are_not_repeated_for_every_run(tmp_path, attempts, long_runs):
     swept = scenario({'clocked': {'path': 'scalar'}})
     swept['vary'] = {'cluster.scale.latency': [1, 2, 3, 4, 5, 6]}
     run(swept, tmp_path, plugins=[PLUGINS])
@@ -397,3 +522,23 @@ def test_a_dry_run_counts_the_replays(tmp_path):
     first, second = json.loads(CliRunner().invoke(main, arguments).stdout)['runs']
     assert (first['replays'], second['replays']) == (False, True)
     assert second['seconds'] < first['seconds']
+
+
+@slow
+def test_a_dry_run_counts_the_lent_snapshot_and_its_copy(tmp_path, monkeypatch):
+    monkeypatch.setattr('bosphorus.simulator.resume.borrowing.MIN_SAMPLE_SECONDS', 1e-9)
+    monkeypatch.setattr('bosphorus.simulator.sweep.resources.MIN_CPU_SECONDS', float('inf'))
+    monkeypatch.setattr(snapshots, 'MIN_CPU_SECONDS', float('inf'))
+    swept = scenario(vary={'cluster.link.bandwidth': BANDWIDTHS}, resume={'every': '1 h'})
+    swept['learning'] |= {'model': {'mlp': {'hidden': [512, 512]}}}
+    file, out = tmp_path / 'swept.yaml', tmp_path / 'runs'
+    file.write_text(yaml.safe_dump(swept))
+    arguments = ['run', str(file), '--dry-run', '--json', '--out', str(out)]
+    predicted = json.loads(CliRunner().invoke(main, arguments).stdout)['bytes']
+    sizes = []
+
+    def measure(_):
+        sizes.append(sum(path.stat().st_size for path in out.rglob('*') if path.is_file()))
+
+    run(swept, out, callbacks=[measure])
+    assert max(sizes) / 1.5 < predicted < 2 * max(sizes)

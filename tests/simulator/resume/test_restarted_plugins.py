@@ -2,10 +2,14 @@
 
 import subprocess
 import sys
+from pathlib import Path
 
 import pytest
+import yaml
+from click.testing import CliRunner
 
 import bosphorus
+from bosphorus.simulator.cli import main
 
 pytestmark = [pytest.mark.slow, pytest.mark.filterwarnings('ignore::bosphorus.BosphorusWarning')]
 
@@ -56,3 +60,23 @@ def test_a_script_that_cannot_be_reset_is_told_of_the_restart(tmp_path):
     assert result.returncode
     assert '`late` reads `STATE`' in result.stderr
     assert 'or this run before it had to start again' in result.stderr
+
+
+# It fails if it finds the steps of an earlier run or attempt.
+GUARDED = PLUGIN.replace(
+    '    for done in',
+    "    assert node.now or node.id or not STATE['late'], 'not reset'\n    for done in",
+).replace("{'steps': 0}", "{'steps': 0, 'late': False}")
+GUARDED = GUARDED.replace('done >= 3:\n', "done >= 3:\n            STATE['late'] = True\n")
+
+
+@pytest.mark.parametrize('command', ['check', 'dry run'])
+def test_trial_runs_and_their_restarts_reset_a_plugin(tmp_path, monkeypatch, command):
+    monkeypatch.chdir(tmp_path)
+    source = GUARDED.replace('DECLARE', 'algorithm').replace('(node):', '(node):\n    """SGD."""')
+    Path('late.py').write_text(source)
+    Path('late.yaml').write_text(yaml.safe_dump(SCENARIO))
+    arguments = ['run', 'late.yaml', '--plugin', 'late.py', '--dry-run']
+    result = CliRunner().invoke(main, ['check', 'late.py'] if command == 'check' else arguments)
+    assert 'not reset' not in result.output + str(result.exception)
+    assert result.exit_code == 0, result.output

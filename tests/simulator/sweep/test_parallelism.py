@@ -25,7 +25,7 @@ def machine(monkeypatch, tmp_path, jobs):
             clock['cpu'] += spec['seconds'] / 50 * spec['threads']
         return {}
 
-    def supervise(jobs, start, processes, watcher, shrink):
+    def supervise(jobs, trainings, start, processes, watcher, shrink):
         pools.append(processes)
         assert RunFolder(jobs[0].folder).status in (None, 'interrupted')
         yield from (Outcome(job, 'finished', {'pool': True}) for job in jobs)

@@ -246,6 +246,12 @@ class Journal:
         self.on_replayed(bookmark._replace(timing=self._timing, streams=self._streams.latest))
 
     @property
+    def arithmetic(self) -> int | None:
+        """A checksum that runs share if one can replay the steps so far of the other, or None."""
+        steps, checksum, _, bindings = self._position
+        return None if bindings is None else checksum_of((steps, checksum, bindings))
+
+    @property
     def must_recompute(self) -> bool:
         """Whether the replay must compute the current step, to test it for hidden state."""
         return self._position[0] in self._expected_results
