@@ -16,7 +16,8 @@ from bosphorus.simulator.diagnostics.errors import (
     RunFolderError,
     ScenarioError,
 )
-from bosphorus.simulator.registry.interactive import known_elsewhere
+from bosphorus.simulator.registry import CATALOGUES, CLOCKS
+from bosphorus.simulator.registry.interactive import KIND_BY_PARAMETER, known_elsewhere
 from bosphorus.simulator.scenario import Scenario, load_text
 
 SCENARIO = {
@@ -177,6 +178,26 @@ def test_functions_can_be_passed_as_plugins(tmp_path):
     assert 'plugins=[middle, patient])' in once.report(tmp_path / 'r.md').read_text()
     factor = 2  # what a function uses counts for which runs are done again
     assert not set(runs().folders) & set(once.folders)
+
+
+def test_a_synchronization_policy_can_be_passed_as_a_function(tmp_path):
+    def wait_for_all(workers):
+        return CLOCKS.choice('bsp')(workers)
+
+    scenario = {
+        'stop': {'rounds': 2},
+        'cluster': {'topology': {'star': {'workers': 2, 'servers': 1}}},
+        'learning': {'data': 'iris', 'model': 'linear', 'optimizer': 'sgd'},
+        'training': 'parameter_server',
+        'vary': {'training.sync': ['bsp', 'wait_for_all']},
+    }
+    results = run(scenario, plugins=[wait_for_all], out=tmp_path, progress=False)
+    builtin, custom = results.totals()['test_loss']
+    assert custom == builtin
+
+
+def test_every_inferred_kind_is_a_category():
+    assert set(KIND_BY_PARAMETER.values()) <= set(CATALOGUES)
 
 
 def test_functions_of_unknown_kind_are_rejected():
