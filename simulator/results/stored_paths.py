@@ -67,12 +67,19 @@ def with_paths(scenario: Any, manifest: Mapping[str, Any], convert: Callable[[st
     return map_strings(scenario, lambda text: convert(paths[text]) if text in paths else text)
 
 
-def without_private_folders(messages: Any) -> Any:
-    """Make the paths in the strings of *messages* relative to the working directory or to `~`."""
+def without_private_folders(messages: Any, folder: Path) -> Any:
+    """Shorten the paths in the strings of *messages*, which the run in *folder* stores.
+
+    They become relative to the working directory or to `~`, or lose the folders above the run.
+    """
     working = Path.cwd()
     prefixes = {} if working == working.parent else {f'{working}{os.sep}': ''}
     if home := _home():
         prefixes[f'{home}{os.sep}'] = f'~{os.sep}'
+    for parent in folder.resolve().parents[:-1]:  # the deepest first, and not the root
+        if not (prefix := f'{parent}{os.sep}').startswith(tuple(prefixes)):
+            way = os.path.relpath(parent, working) if working.is_relative_to(parent) else '...'
+            prefixes[prefix] = f'{way}{os.sep}'
     if not prefixes:
         return messages
     longest_first = sorted(prefixes, key=len, reverse=True)

@@ -139,6 +139,17 @@ def test_the_error_of_a_failed_run_names_no_home_folder():
     assert leaks('runs') == []
 
 
+@pytest.mark.parametrize('out', ['runs', '../runs'])
+def test_a_failed_job_in_a_subfolder_names_no_folder_above_the_project(project, monkeypatch, out):
+    Path('mine.py').write_text(PLUGIN.replace('factor.txt', 'missing.txt'))
+    Path('jobs').mkdir()
+    monkeypatch.chdir('jobs')
+    invoke(f'run ../study.yaml --jobs 1 --plugin ../mine.py --out {out}', exit_code=1)
+    [manifest] = Path(out, 'study/own').glob('*/manifest.json')
+    assert '../missing.txt' in json.loads(manifest.read_text())['error']
+    assert leaks(out) == []
+
+
 @pytest.mark.parametrize('out', ['.', 'results/first', '../other/runs'])
 def test_the_paths_in_an_error_do_not_depend_on_the_results_folder(project, monkeypatch, out):
     monkeypatch.setenv('HOME', str(project.parent))
