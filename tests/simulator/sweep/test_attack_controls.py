@@ -12,6 +12,9 @@ from click.testing import CliRunner
 import bosphorus
 from bosphorus.plugin import algorithm
 from bosphorus.simulator.cli import main
+from bosphorus.simulator.results.attack_controls import read_controls
+from bosphorus.simulator.scenario import load_text
+from bosphorus.simulator.scenario.tools.attack_controls import control_runs
 from bosphorus.simulator.sweep import attack_controls
 
 pytestmark = [
@@ -121,10 +124,29 @@ def test_runs_of_the_study_are_controls():
     assert f'under it {score(study(rules=["mean"]))}' in screen(run(scenario))
 
 
-@pytest.mark.parametrize('options', [{}, {'weighting': 'uniform'}])
-def test_a_default_that_follows_from_the_rule_does_not_split_the_controls(command, options):
-    scenario = study(rules=['mean', 'median'], training='fedavg')
-    assert extra_runs(command(scenario | {'training': {'fedavg': options}})) == 1
+def test_a_default_that_follows_from_the_rule_does_not_split_the_controls(command):
+    assert extra_runs(command(study(rules=['mean', 'median'], training='fedavg'))) == 1
+
+
+def test_a_default_that_is_written_out_gives_the_same_controls():
+    scenario = study(rules=['median'], training='fedavg')
+    controls = [
+        [control.resolved for control in control_runs(*load_text(json.dumps(scenario | changes)))]
+        for changes in ({}, {'training': {'fedavg': {'weighting': 'uniform'}}})
+    ]
+    assert controls[0] == controls[1] != []
+
+
+def test_a_stored_scenario_gets_the_controls_of_its_run(tmp_path):
+    skewed = LEARNING | {'partition': {'dirichlet': {'alpha': 0.1}}}
+    scenario = study(rules=['median'], training='fedavg') | {'learning': skewed}
+    [folder] = run(scenario, what_if=True, out=tmp_path / 'first').folders
+    run(folder / 'scenario.yaml', what_if=True, out=tmp_path / 'again')
+    first, again = (read_controls(tmp_path / out / 'study').scores for out in ('first', 'again'))
+    assert len(first) == 2
+    assert {key: scores['test_loss'] for key, scores in again.items()} == {
+        key: scores['test_loss'] for key, scores in first.items()
+    }
 
 
 def test_attacks_share_the_unattacked_mean_and_get_a_table(command, tmp_path):
