@@ -11,7 +11,7 @@ from typing import NamedTuple
 
 import pandas as pd
 
-from bosphorus.analysis.arrangement.groups import Group
+from bosphorus.analysis.arrangement.groups import Group, variant_labels
 from bosphorus.analysis.ranking.measures import Criterion
 from bosphorus.analysis.reading.damage import load_intact
 from bosphorus.analysis.reading.load import Run
@@ -67,18 +67,19 @@ class WhatIf:
 
     def table(self, groups: Sequence[Group], criterion: Criterion) -> pd.DataFrame:
         """Return the mean of the metric before and after, with one row per change and group."""
-        settings = find_varied_settings([group.first for group in groups])
+        firsts = [group.first for group in groups]
+        settings, names = find_varied_settings(firsts), variant_labels(firsts)
         effects = [self.effects(group) for group in groups]
         rows = [
             {
                 'change': change,
-                'variant': effect.before.first.variant,
+                'variant': name,
                 **values,
                 'baseline': criterion.score(effect.before),
                 'value': criterion.score(effect.after) if effect.after else nan,
             }
             for change in CHANGES
-            for by_change, values in zip(effects, settings, strict=True)
+            for by_change, name, values in zip(effects, names, settings, strict=True)
             if (effect := by_change.get(change))
         ]
         frame = pd.DataFrame(rows, columns=['change', 'variant', *settings[0], 'baseline', 'value'])

@@ -9,7 +9,7 @@ import numpy as np
 from pandas.api.types import is_list_like
 
 from bosphorus.analysis.arrangement.factors import parse_setting
-from bosphorus.analysis.arrangement.groups import plain
+from bosphorus.analysis.arrangement.groups import plain, variant_labels
 from bosphorus.analysis.reading.load import Run
 from bosphorus.analysis.values.totals import find_varied_settings
 from bosphorus.simulator.diagnostics.errors import RunFolderError, resembling
@@ -26,6 +26,7 @@ def select(runs: Sequence[Run], where: Mapping[str, Any], label: str) -> list[Ru
         If a key is unknown, a value matches no run, or no run remains. *label* starts the message.
     """
     settings = settings_by_run(runs)
+    names = dict(zip(runs, variant_labels(runs), strict=True))  # as a frame shows them
     remaining = settings
     for key, wanted in where.items():
         is_list = is_list_like(wanted) and not isinstance(wanted, Mapping)
@@ -33,6 +34,8 @@ def select(runs: Sequence[Run], where: Mapping[str, Any], label: str) -> list[Ru
         matches: set[Run] = set()
         for value in values:
             same = {run for run, own in settings.items() if _is_same(key, own.get(key), value)}
+            if key == 'variant':
+                same |= {run for run in runs if names[run] and names[run] == value}
             if not same:
                 raise _no_match(label, key, value, settings)
             matches |= same

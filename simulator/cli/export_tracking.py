@@ -8,7 +8,7 @@ from pathlib import Path
 import click
 import pyarrow.compute as pc
 
-from bosphorus.analysis.arrangement.groups import split_superseded
+from bosphorus.analysis.arrangement.groups import split_superseded, variant_labels
 from bosphorus.analysis.reading.load import Run
 from bosphorus.simulator.diagnostics.errors import BosphorusError, as_sentence
 from bosphorus.simulator.recording.folder import reason
@@ -38,13 +38,14 @@ def export_to_tracker(name: str, runs: Sequence[Run]) -> list[str]:
     if len(unfinished) == len(latest):
         raise BosphorusError(f'--track {name}: There are no finished runs to export.')
     locations = []
-    for run in (run for run in latest if run.finished):
+    finished = [run for run in latest if run.finished]
+    for run, label in zip(finished, variant_labels(finished), strict=True):
         rows = run.table('metrics', list(COLUMNS), where=pc.field('device') == -1)
         points = points_of(rows.itertuples(index=False))
         if not points and run.summary.get('samples'):
             click.echo(f'{run.folder}: No curves were recorded; exporting the summary.', err=True)
         description = RunDescription(
-            run.id, run.name, run.variant, run.vary, run.seed, run.scenario
+            run.id, run.name, run.variant, run.vary, run.seed, run.scenario, label
         )
         try:
             writer = create_writer(description, _results_folder(run) / FOLDER / name)

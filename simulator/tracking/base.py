@@ -29,6 +29,8 @@ class RunDescription:
     seed : int
     settings : mapping
         The resolved scenario.
+    label : str
+        A name to show in place of the variant's.
     """
 
     id: str
@@ -37,6 +39,7 @@ class RunDescription:
     vary: Mapping[str, Any]
     seed: int
     settings: Mapping[str, Any]
+    label: str = ''
 
     @property
     def key(self) -> str:
@@ -46,7 +49,7 @@ class RunDescription:
     @property
     def group(self) -> str:
         """The variant's name, or the scenario's if it has no variants."""
-        return self.variant or self.scenario
+        return self.label or self.variant or self.scenario
 
     @property
     def cell(self) -> str:

@@ -27,7 +27,7 @@ class TensorBoardWriter(Writer):
     def _run_folder(self) -> Path:
         run = self.run
         name = f'{safe_name(run.cell, also="=,")} {run.key}'
-        variant = variant_folder(safe_name(run.variant or 'base'))
+        variant = variant_folder(safe_name(run.label or run.variant or 'base'))
         return self.folder / safe_name(run.scenario) / variant / name
 
     def is_complete(self) -> bool:

@@ -3,13 +3,16 @@
 import json
 import shutil
 
+import pandas as pd
 import pytest
+from click.testing import CliRunner
 
 import bosphorus
 from bosphorus import BosphorusWarning
 from bosphorus.analysis.arrangement.groups import group
 from bosphorus.plugin import algorithm
-from bosphorus.simulator.diagnostics.errors import RunFolderError
+from bosphorus.simulator.cli import main
+from bosphorus.simulator.diagnostics.errors import BosphorusError, RunFolderError
 from bosphorus.simulator.results.formats.format12_options import OLD_BEHAVIOR
 from tests.analysis.recomputed.stored import BASE
 from tests.compatibility.conftest import COMMITS, LATEST, RELEASES
@@ -45,6 +48,39 @@ def test_a_new_seed_is_not_averaged_with_the_stored_ones(releases, tmp_path, ver
         assert sum(f'Bosphorus {release}' in row for row in rows) == len(stored)
     totals = results.totals()
     assert totals['release'].tolist() == [versions[seed == 77] for seed in totals['seed']]
+
+
+def test_no_frame_or_export_has_two_releases_under_one_variant(releases, tmp_path):
+    results = with_new_seed(releases / LATEST, 'personal', tmp_path)
+    names = {f'{name}, Bosphorus {release}' for name in ('FedAvg', 'Ditto') for release in NAMES}
+    frames = {'totals': results.totals(), 'curves': results.curves()}
+    frames['table'] = results.table('rounds')
+    results.report(tmp_path / 'report.html')
+    frames |= {name: pd.read_csv(next(tmp_path.rglob(name))) for name in ('runs.csv', 'curves.csv')}
+    for name, frame in frames.items():
+        assert set(frame['variant']) == names, name
+        assert frame.groupby('variant', observed=True)['seed'].nunique().max() == 1, name
+    assert [len(results.select({'variant': name}).runs) for name in names] == [1] * len(names)
+    assert len(results.select({'variant': 'Ditto'}).runs) == len(NAMES)
+    command = ['export', str(tmp_path / 'personal'), '--csv', str(tmp_path / 'tables')]
+    assert CliRunner().invoke(main, command).exit_code == 0
+    variants = [*(tmp_path / 'tables/personal').iterdir()]
+    assert [len([*folder.iterdir()]) for folder in variants] == [1] * len(names)
+
+
+def test_a_heat_map_does_not_average_releases(releases, tmp_path):
+    results = with_new_seed(releases / LATEST, 'replayed', tmp_path)
+    key = 'cluster.link.bandwidth'
+    with pytest.raises(BosphorusError, match='several releases'):
+        results.heat_map(key, key)
+
+
+def test_a_file_selects_only_the_latest_release_that_has_run_it(releases, tmp_path):
+    home = releases / COMMITS['0.14.0']
+    shutil.copytree(home / 'runs/messaging', tmp_path / 'messaging')
+    file = home / 'inputs/messaging.yaml'
+    repeated = bosphorus.run(file, out=tmp_path, progress=False)
+    assert bosphorus.load(tmp_path / 'messaging', scenario=file).folders == repeated.folders
 
 
 def test_a_report_names_the_releases_and_not_their_defaults(releases, tmp_path, monkeypatch):
