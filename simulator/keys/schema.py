@@ -619,8 +619,8 @@ class Evaluate(Section):
         }
 
     def is_default(self) -> bool:
-        """Return whether nothing is set. Stored runs spell out the former default interval."""
-        return dict(self) in (dict(Evaluate()), dict(Evaluate(every='1 epoch')))  # type: ignore[arg-type]
+        """Return whether every key has its default."""
+        return dict(self) == dict(Evaluate())
 
     @field_validator('target', mode='before')
     @classmethod

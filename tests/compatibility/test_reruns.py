@@ -1,4 +1,4 @@
-"""A stored scenario runs with today's behavior, unless it needs an option that was deleted."""
+"""A stored scenario runs with the defaults of its release, unless it needs a deleted option."""
 
 import json
 import shutil
@@ -24,6 +24,10 @@ STUDIES = [
     *('assumed_tcp', 'bandwidth_trace', 'own_schedule', 'personal', 'replayed', 'rerouted'),
     'tasks',
 ]
+DELETED = (
+    *('cluster.bypass_direct_links', 'learning.regression_split'),
+    *('parallelism.low_precision_memory', 'training.gauntlet.normalize'),
+)
 
 
 def is_corrected(run, key):
@@ -63,7 +67,7 @@ def test_a_stored_scenario_is_accepted_or_names_its_deleted_option(release):
     for run in load(stored_studies(release)).runs:
         if run.plugins:
             continue
-        deleted = [key for key in ('bypass_direct_links', 'regression_split') if key in run.text]
+        deleted = [key.rpartition('.')[2] for key in DELETED if lookup(run.scenario, key)]
         if deleted:
             with pytest.raises(ScenarioError, match=deleted[0]):
                 load_scenario(run.folder / 'scenario.yaml', checks=lambda scenario: ())
@@ -72,12 +76,39 @@ def test_a_stored_scenario_is_accepted_or_names_its_deleted_option(release):
             assert spec.seed == run.seed
 
 
-def test_a_rerun_gets_todays_default(release, monkeypatch):
+def test_a_rerun_keeps_the_default_of_its_release(release, monkeypatch):
     monkeypatch.setitem(OLD_BEHAVIOR, 'cluster.link.upload', '1 Gb/s')
     run = next(run for run in load(release / 'runs').runs if not run.plugins)
     [spec] = load_scenario(run.folder / 'scenario.yaml', checks=lambda scenario: ())
     assert lookup(run.scenario, 'cluster.link.upload') == '1 Gb/s'
-    assert lookup(spec.resolved, 'cluster.link.upload') is None
+    assert lookup(spec.resolved, 'cluster.link.upload') == '1 Gb/s'
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize(
+    ('version', 'study'),
+    [
+        ('0.14.0', 'messaging'),
+        ('0.14.0', 'launches'),
+        ('0.11.0', 'applied_to'),
+        ('0.11.0', 'choco_overlap'),
+        ('0.2.0', 'gossip'),
+    ],
+)
+def test_an_earlier_release_reruns_with_its_results(releases, tmp_path, version, study):
+    for run in load(releases / COMMITS[version] / 'runs' / study).runs:
+        [again] = bosphorus.run(run.folder / 'scenario.yaml', out=tmp_path, progress=False).runs
+        keys = [key for key in ('simulated_seconds', 'bytes', 'test_loss') if run.summary[key]]
+        stored, repeated = ([item.summary[key] for key in keys] for item in (run, again))
+        assert repeated == pytest.approx(stored, rel=1e-3)
+
+
+@pytest.mark.slow
+def test_the_report_of_an_earlier_run_names_its_release_beside_the_command(releases, tmp_path):
+    report = bosphorus.load(releases / COMMITS['0.14.0'] / 'runs/messaging').report
+    section = report(tmp_path / 'report.md').read_text('utf-8').rpartition('\n## ')[2]
+    assert 'scenario.yaml' in section
+    assert 'keeps the defaults of Bosphorus 0.14.0' in section
 
 
 @pytest.mark.parametrize(

@@ -40,6 +40,16 @@ def reproduction_command(runs: Sequence[Run]) -> str:
     return ' '.join(words)
 
 
+def reproduction_note(run: Run) -> str:
+    """Return the limits of repeating a run that an earlier release stored, or '' for another."""
+    if not run.is_migrated:
+        return ''
+    return (
+        f'The command keeps the defaults of Bosphorus {run.release}, which stored the run. Use '
+        'that version if a later one has corrected the result, or has removed an option it needs.'
+    )
+
+
 def shown_scenario(run: Run) -> str:
     """Return the text of a run's scenario, with its current question and only file names."""
     from ruamel.yaml import YAML

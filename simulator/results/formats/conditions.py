@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Mapping
+from collections.abc import Collection, Mapping
 
 from bosphorus.simulator.results.settings import Settings, lookup, selected_name
 
@@ -31,6 +31,15 @@ def may_bypass_links(scenario: Settings) -> bool:
     overrides = (lookup(scenario, 'cluster.overrides.links') or {}).values()
     is_sampled = isinstance(lookup(scenario, 'cluster.link.latency'), Mapping | list)
     return is_sampled or any(lookup(link, 'latency') is not None for link in overrides)
+
+
+def may_retransmit(scenario: Settings, plugins: Collection[str]) -> bool:
+    """Return whether a message may be lost, also in an outage of a file's or plug-in's link."""
+    overrides = (lookup(scenario, 'cluster.overrides.links') or {}).values()
+    links = lookup(scenario, 'cluster.link'), *overrides
+    is_lossy = any(lookup(link, key) for link in links for key in ('message_loss', 'packet_loss'))
+    has_profiles = selected_name(scenario, 'cluster.topology') in ('file', *plugins)
+    return is_lossy or has_profiles or bool(lookup(scenario, 'cluster.faults'))
 
 
 def has_no_crops(scenario: Settings) -> bool:

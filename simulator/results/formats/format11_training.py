@@ -2,11 +2,12 @@
 
 from typing import Any
 
-from bosphorus.simulator.results.settings import Settings, lookup, selected_name
+from bosphorus.simulator.results.settings import Settings, lookup, selected_name, without
 
 _RULES_THAT_STEP_FIRST = {
     *('self_centered_clipping', 'cs_plus', 'balance', 'nearest_neighbor_averaging', 'monna'),
 }
+_NOT_ON_VALUES = {'none', 'rush', 'withhold', 'delay', 'flood', 'label_flip', 'backdoor', 'dba'}
 
 
 def _overlap(scenario: Settings) -> bool | None:
@@ -33,6 +34,22 @@ def _applied_to(scenario: Settings) -> str | None:
         return None
     is_mean = selected_name(options, 'aggregation').removeprefix('builtin:') == 'mean'
     return 'partial_sums' if is_mean else None
+
+
+def with_forwarding_ranks(scenario: dict[str, Any]) -> dict[str, Any]:
+    """Replace `applied_to: partial_sums` by the role that now attacks those, `ranks`."""
+    roles = {}
+    for role, section in (scenario.get('adversary') or {}).items():
+        if lookup(section, 'applied_to') != 'partial_sums':
+            roles[role] = section
+            continue
+        attacks = section['attack'] if isinstance(section['attack'], list) else [section['attack']]
+        names = {selected_name({'attack': attack}, 'attack') for attack in attacks}
+        is_unaffected = {name.removeprefix('builtin:') for name in names} <= _NOT_ON_VALUES
+        roles[role if is_unaffected else 'ranks'] = without(section, 'applied_to')
+    # Two roles cannot be merged. The schema then rejects the scenario.
+    is_whole = roles and len(roles) == len(scenario['adversary'])
+    return scenario | {'adversary': roles} if is_whole else scenario
 
 
 OLD_TRAINING: dict[str, Any] = {

@@ -11,8 +11,8 @@ from typing import Any
 OLD_BEHAVIOR: dict[str, Any] = {}
 """The value with which earlier runs ran, for each changed default and each new option.
 
-It is filled in wherever a stored scenario lacks the option, and only describes the run: a rerun
-does not get it. Write it as a resolved scenario does, such as ``'0 B'`` or ``{'ring': {}}``. If it
+It is filled in wherever a stored scenario lacks the option, also for a rerun, so the schema must
+accept it. Write it as a resolved scenario does, such as ``'0 B'`` or ``{'ring': {}}``. If it
 depends on other options, give a function from the stored scenario to the value, or to None to leave
 the option out. That scenario lists the run's plug-in components as ``plugin_names``.
 """
