@@ -59,7 +59,7 @@ def deltas(groups: Iterable[Group]) -> list[float]:
 def label_counts(run: Run) -> pd.DataFrame:
     """Return the number of training samples per node (row) and class (column).
 
-    At most 100 evenly spaced workers are included. Runs before 0.10.0 number them from 0.
+    At most 100 evenly spaced workers are included.
     """
     labels = run.summary.get('client_labels') or {}
-    return pd.DataFrame(labels.get('counts'), index=labels.get('nodes') or labels.get('clients'))
+    return pd.DataFrame(labels.get('counts'), index=labels.get('nodes'))

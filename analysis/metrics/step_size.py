@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-from math import inf
 from statistics import fmean
 from typing import NamedTuple
 
@@ -38,8 +37,8 @@ class StepSize(NamedTuple):
 
 def step_size(group: Group) -> StepSize | None:
     """Return the mean step size over the seeds, or None if the runs could not follow it."""
-    if 'step_size' not in group.first.manifest:
-        return _estimated_step_size(group)
+    if 'step_size' not in group.first.manifest:  # assume one step per round
+        return StepSize(None, 1, learning_rate(group)[1], (_optimizer_name(group),))
     sizes = [size for run in group.runs if (size := run.manifest.get('step_size'))]
     if not sizes:
         return None
@@ -60,12 +59,3 @@ def learning_rate(group: Group) -> tuple[str, float]:
 def _optimizer_name(group: Group) -> str:
     optimizer = at(group.scenario, 'learning.optimizer')
     return str(next(iter(optimizer)) if isinstance(optimizer, dict) else optimizer)
-
-
-def _estimated_step_size(group: Group) -> StepSize:
-    """Assume one step per round, except for undamped ASP in runs from before 0.6.0."""
-    summary = group.first.summary
-    steps = 1
-    if at(group.scenario, 'training.parameter_server.sync.asp.damped') is False:
-        steps = max(1, round((summary.get('updates') or 0) / (summary.get('rounds') or inf)))
-    return StepSize(None, steps, learning_rate(group)[1], (_optimizer_name(group),))

@@ -4,10 +4,9 @@ from __future__ import annotations
 
 import sys
 from collections import Counter
-from collections.abc import Iterable, Iterator, Mapping, Sequence
+from collections.abc import Iterable, Iterator, Sequence
 from contextlib import AbstractContextManager, suppress
 from dataclasses import replace
-from typing import Any
 
 from bosphorus.simulator.diagnostics.errors import BosphorusError, DataError
 from bosphorus.simulator.diagnostics.messages import Diagnostic, no_effect
@@ -71,7 +70,7 @@ def other_device_notices(outcomes: Sequence[Outcome], *, is_local: bool = True) 
         job = outcome.job
         if not outcome.skipped or (job.device == AUTO and not is_local):
             continue
-        stored = _stored_device_type(read_manifest(job.folder).get('model') or {})
+        stored = (read_manifest(job.folder).get('model') or {}).get('device_type')
         with suppress(DataError):  # without PyTorch, this machine could not repeat the run
             if stored and stored != (selected := device_type(job.device)):
                 reused[stored, selected] += 1
@@ -86,16 +85,6 @@ def other_device_notices(outcomes: Sequence[Outcome], *, is_local: bool = True) 
         )
         for (stored, selected), count in reused.items()
     ]
-
-
-def _stored_device_type(model: Mapping[str, Any]) -> str:
-    """Return the type of device in a manifest's *model*, or '' if PyTorch has not computed it."""
-    if 'device_type' in model:
-        return str(model['device_type'])
-    # Releases before 0.8 stored only a name, as in 'cuda (Tesla T4)'. The `device` of a plug-in
-    # model can be any value.
-    is_torch = str(model.get('backend')).startswith('torch ')
-    return str(model.get('device', '').partition(' ')[0]) if is_torch else ''
 
 
 def _trains_with_torch(specs: Iterable[RunSpec]) -> Iterator[bool]:

@@ -9,10 +9,10 @@ from pathlib import Path
 from typing import Any, Final
 
 from bosphorus.analysis.files import HTML_MARK
+from bosphorus.analysis.reading.format11_reports import is_unlisted_report_file
 from bosphorus.analysis.report.freshness import answer_file
 from bosphorus.simulator.host.atomic import (
     foreign_file_error,
-    is_replaceable,
     prepare_output,
     replacing,
 )
@@ -29,21 +29,6 @@ _MARK: Final = b'|'.join(
         rb'\A%PDF[\s\S]*/Creator \(Bosphorus\)',
     ]
 )
-
-# A report from before 0.15.0 kept no inventory, so its files are recognized by how they start.
-# Its figures have no such mark.
-_UNLISTED: Final = {
-    'answer.json': rb'\A\{',
-    'curves.csv': rb'\Aseconds,rounds,.*,variant,(.*,)?seed\b',
-    'curves.js': rb'\Awindow\.bosphorusCurves = ',
-    'plotly.min.js': rb'\A/\*\*\s+\* plotly\.js v',
-    'reference.csv': rb'\Avariant,round,mean,seeds,reference_mean,',
-    'runs.csv': rb'\Ascenario,variant,id,status,seed,',
-    'table.tex': rb'\A\\begin\{table\}\[!htbp\]\s+\\centering\\small\s+\\caption.*\s+\\smallskip',
-    'variants.csv': rb'\A.*, deviation",".*, seeds"',
-    'watch.html': HTML_MARK,
-    'what_if.csv': rb'\Achange,variant,(.*,)?baseline,value\s',
-}
 
 
 @contextmanager
@@ -81,8 +66,7 @@ def owning(page: Path, form: str, names: Collection[str]) -> Iterator[None]:
 def _is_of_unlisted_report(page: Path, name: str) -> bool:
     """Return whether a report without an inventory wrote the file *name* of the data folder."""
     answer = answer_file(page)
-    is_possible = name in _UNLISTED and 'headline' in _read_object(answer)
-    return is_possible and is_replaceable(answer.with_name(name), _UNLISTED[name])
+    return 'headline' in _read_object(answer) and is_unlisted_report_file(answer.with_name(name))
 
 
 def _read_object(file: Path) -> dict[str, Any]:

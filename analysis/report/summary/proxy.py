@@ -82,8 +82,7 @@ def _trained_model(group: Group) -> str:
 
 def _simulated_model(group: Group) -> str:
     name, options = simulated_model(group.first) or ('', {})
-    manifest = group.first.manifest
-    profile = manifest.get('simulate_as') or manifest.get('stands_for') or {}
+    profile = group.first.manifest.get('stands_for') or {}
     size = profile.get('parameters') or options.get('parameters')
     if name == 'size' and (base := options.get('profile')):
         name = f'a model like {component_name(base) or base}'

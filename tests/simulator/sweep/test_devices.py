@@ -205,11 +205,11 @@ def test_a_missing_device_is_an_error(tmp_path, name, message):
 
 
 @pytest.mark.slow
-def test_a_stored_run_may_have_only_the_name_of_its_device(tmp_path, capsys):
+def test_a_reused_run_is_reported_only_for_another_type_of_device(tmp_path, capsys):
     [folder] = bosphorus.run(SCENARIO, out=tmp_path, progress=False).folders
     for model, is_reported in [
-        ({'backend': 'torch 2.3', 'device': 'cpu'}, False),
-        ({'backend': 'torch 2.3', 'device': 'cuda (Tesla T4)'}, True),
+        ({'device': 'cpu', 'device_type': 'cpu'}, False),
+        ({'device': 'cuda (Tesla T4)', 'device_type': 'cuda'}, True),
         ({'device': 'cuda'}, False),  # the attribute of a plug-in model
         ({'device': 0}, False),
     ]:
