@@ -82,6 +82,7 @@ FORMS = {
     'several pairs': {'optimizer': two_pairs},
     'lists of Lightning': {'optimizer': lightning_lists},
     'dictionary of Lightning': {'optimizer': lightning_dictionary},
+    'class in lr_schedule': {'optimizer': 'sgd', 'lr_schedule': {schedulers.LinearLR: {}}},
     'lr_schedule': {'optimizer': sgd, 'lr_schedule': {schedulers.StepLR: {'step_size': 5}}},
     **{name: {'optimizer': with_scheduler(make)} for name, make in SCHEDULERS.items()},
 }
