@@ -13,10 +13,10 @@ from bosphorus.simulator.diagnostics.errors import DataError
 from bosphorus.simulator.diagnostics.notices import warn
 from bosphorus.simulator.files import Table
 from bosphorus.simulator.files.numbers import is_number
-from bosphorus.simulator.learning.data.columns import ID_NAME, Column, parse_column
+from bosphorus.simulator.learning.data.columns import Column, parse_column
 from bosphorus.simulator.learning.data.dataset import Columns
 from bosphorus.simulator.learning.data.joined_tables import JoinedTables
-from bosphorus.simulator.learning.data.saved_index import is_saved_index
+from bosphorus.simulator.learning.data.saved_index import ID_NAME, is_saved_index
 from bosphorus.simulator.learning.data.text_rows import TextRows, looks_categorical
 
 
@@ -79,10 +79,7 @@ class JoinedTexts(JoinedTables):
             return [*texts, _text_column(table, target)]
         return [*texts, parse_column(table, target, categorical=target in categorical)]
 
-    def _is_row_id(self, column: Column) -> bool:
-        return False  # dropping one would turn a sentence pair or a prompt into another task
-
-    def _looks_like_id(self, column: Column) -> bool:
+    def _may_be_id(self, column: Column) -> bool:
         return bool(ID_NAME.search(column.name))  # distinct values are normal for texts
 
     def _join(self, parts: Sequence[Column]) -> Column:

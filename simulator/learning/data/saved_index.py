@@ -1,4 +1,4 @@
-"""Recognize ids and the row index that pandas or R has saved, so that they are not trained on."""
+"""Recognize the row index that pandas or R has saved, and the columns that may be ids."""
 
 from __future__ import annotations
 
@@ -10,9 +10,11 @@ from typing import Any
 import numpy as np
 from numpy.typing import NDArray
 
-from bosphorus.simulator.diagnostics.notices import preview, warn
-from bosphorus.simulator.learning.data.columns import ID_NAME
+from bosphorus.simulator.diagnostics.notices import preview
 
+ID_NAME = re.compile(r'(?i:^(index|idx|row|level_0|unnamed.*)$|(^|[\W_])(uu)?id$)|[a-z](Id|ID)$')
+
+_MIN_ID_ROWS = 10  # fewer values are often sorted or distinct by chance
 _ARROW_INDEX = re.compile(r'__index_level_\d+__')
 _UNNAMED = re.compile(r'(Unnamed: \d+(\.\d+)*)?')  # pandas gives an empty header this name
 
@@ -50,30 +52,29 @@ def declared_indexes(files: Iterable[Path]) -> list[str]:
     return [name for name in (metadata or {}).get('index_columns', ()) if isinstance(name, str)]
 
 
-def is_row_id(name: str, values: NDArray[Any]) -> bool:
-    """Return whether a column is named like an id, and has another integer or text in each row.
-
-    In a sorted table, such a column reveals the target.
+def may_be_id(name: str, values: NDArray[Any]) -> bool:
+    """Return whether a column's name or values suggest an id. Only the user knows if it is one.
 
     Examples
     --------
     >>> import numpy as np
-    >>> [is_row_id('user_id', np.array(values)) for values in ([7, 3], [7, 7], [0.5, 3])]
-    [True, False, False]
+    >>> may_be_id('user_id', np.array([7, 7])), may_be_id('x', np.arange(20))
+    (True, True)
+    >>> may_be_id('year', np.arange(20) // 5)
+    False
     """
-    if not ID_NAME.search(name) or values.ndim != 1:
+    if ID_NAME.search(name):
+        return True
+    if values.ndim != 1 or len(values) < _MIN_ID_ROWS:
         return False
-    if values.dtype.kind == 'f':
-        values = values[~np.isnan(values)]
-        if (values % 1).any():
-            return False
-    return len(set(values.tolist())) == len(values) > 1
+    if values.dtype.kind not in 'iuf':
+        return len({*values[:1000].tolist()}) == len(values[:1000])
+    if (values[:100] % 1).any() or (values % 1).any():  # the first test is only faster
+        return False
+    steps = np.diff(values.astype(float))
+    return bool((steps >= 0).all() and 2 * np.count_nonzero(steps) > len(values))
 
 
-def warn_of_dropped_ids(title: str, names: list[str]) -> None:
-    """Report that these columns of the dataset *title* are not used as inputs."""
-    warn(
-        f'{title}: Columns that identify rows are not used as features ({preview(names)}). To use '
-        'them, set `keep_ids: true`.',
-        kind='skipped_input',
-    )
+def describe_ids(names: list[str]) -> str:
+    """Return the sentence that says why these columns need the user's decision."""
+    return f'Some columns may be ids ({preview(names)}), and an id can reveal the target.'

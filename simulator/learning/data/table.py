@@ -100,8 +100,8 @@ def csv(
         Columns to treat as categorical even if they look numeric. In other columns, text or an
         infinite value among numbers is an error.
     keep_ids : bool
-        Use columns as inputs that are named like an id, such as ``customer_id``, and differ in
-        every row. By default they are dropped, because in a sorted table they reveal the target.
+        Train on columns that may be ids, such as ``customer_id`` or increasing integers. By default
+        they must be in `drop` or `categories`, because an id can reveal the target.
     missing : str
         How to handle cells that are empty, ``?``, ``NA``, ``NaN`` or ``null``: ``refuse`` the
         file, ``drop`` the row, or fill in the column's ``mean`` (in a text column, a separate

@@ -517,11 +517,6 @@ TABLE = f'x,y,label\n{ROWS}'
 table('skipped_input', f'My measurements\n{TABLE}', TABLE)
 table('missing_values', f'{TABLE},1,a\n', f'{TABLE}1,1,a\n')
 table('similar_names', TABLE + '1,1,A\n' * 9, TABLE + '1,1,a\n' * 9)
-table(
-    'id_features',
-    'id,x,y,label\n' + ''.join(f'{n // 2},{row}\n' for n, row in enumerate(ROWS.split())),
-    drop=['id'],
-)
 
 
 @case('assumed_format')

@@ -71,12 +71,12 @@ def test_dropped_and_filled_rows_are_counted(write, warnings, missing, rows, exp
     assert (size(data), warnings) == (rows, expected)
 
 
-def test_an_id_and_a_saved_index_are_dropped_and_other_ids_are_named(write, warnings):
+def test_possible_ids_are_named_and_a_saved_index_is_dropped(write):
     rows = [(n, n * 7 % 20, 100 + n, f'p{n}', n / 3, n % 2) for n in range(20)]
-    data = DATA['csv'](path=write(lines(',PatientId,number,code,valid,y', rows)), target='y')
-    assert data.task.inputs == (22,)
-    assert "identify rows are not used as features ('PatientId')" in warnings[0]
-    assert "look like ids are used as features ('number', 'code')" in warnings[1]
+    path = write(lines(',PatientId,number,code,valid,y', rows))
+    with pytest.raises(DataError, match=r"`drop: \['PatientId', 'number', 'code'\]`"):
+        DATA['csv'](path=path, target='y')
+    assert DATA['csv'](path=path, target='y', keep_ids=True).task.inputs == (23,)
 
 
 def test_labels_that_differ_in_punctuation_are_reported(write, warnings):

@@ -123,7 +123,7 @@ def test_max_clients_keeps_whole_clients(femnist):
 @pytest.mark.slow
 def test_tables_arrays_and_text_are_loaded(datasets):
     numbers = np.arange(40.0)
-    table = load(datasets, {'x': numbers, 'z': -numbers, 'y': numbers / 3})
+    table = load(datasets, {'x': numbers, 'z': -numbers, 'y': numbers / 3}, keep_ids=True)
     assert (table.train.inputs[1].tolist(), table.task.labels) == ([1, -1], False)
     nested = load(datasets, {'pixels': PIXELS.astype(float).tolist(), 'label': LABELS})
     assert np.array_equal(nested.train.inputs[0], PIXELS[0])
@@ -224,7 +224,7 @@ def test_a_pinned_revision_is_not_replaced_by_a_cached_one(datasets, tmp_path, m
 
 
 def test_the_note_on_large_inputs_names_no_option_that_the_loader_lacks(datasets, tmp_path):
-    load(datasets, {'a': [100.0 * row for row in range(40)], 'label': LABELS})
+    load(datasets, {'a': [100.5 * row for row in range(40)], 'label': LABELS})
     (tmp_path / 'a.yaml').write_text(SCENARIO.replace('OPTIONS', '{path: saved}'))
     output = ' '.join(CliRunner().invoke(main, ['check', 'a.yaml']).output.split())
     assert 'Scale them in the dataset.' in output

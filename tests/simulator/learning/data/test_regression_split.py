@@ -44,7 +44,7 @@ def files(tmp_path, monkeypatch):
 
 
 def run(path='load.csv', **learning):
-    data = {'csv': {'path': path, 'target': 'y'}}
+    data = {'csv': {'path': path, 'target': 'y', 'keep_ids': True}}
     scenario = {
         'stop': {'rounds': 2},
         'cluster': {'topology': {'star': {'clients': 10, 'servers': 1}}},
@@ -55,7 +55,7 @@ def run(path='load.csv', **learning):
 
 
 READERS = {
-    'csv': lambda: csv(path='load.csv', target='y', standardize=False),
+    'csv': lambda: csv(path='load.csv', target='y', standardize=False, keep_ids=True),
     'npz': lambda: npz(path='load.npz'),
     'libsvm': lambda: libsvm(path='load.svm'),
     'plug-in': lambda: dataset('load', ROWS[:, None], ROWS[:, None]),
@@ -76,7 +76,7 @@ def test_one_row_of_each_five_is_tested_and_all_weekdays_occur(reader):
 
 
 def test_classes_and_bundled_data_keep_every_fifth_row():
-    data = csv(path='classes.csv', target='y', standardize=False)
+    data = csv(path='classes.csv', target='y', standardize=False, keep_ids=True)
     assert data.test.inputs[:, 0].tolist() == ROWS[4::5].tolist()
     targets = _load_bundled('diabetes')[1][4::5]
     assert np.corrcoef(diabetes().test.targets[:, 0], targets)[0, 1] == pytest.approx(1)
@@ -114,7 +114,7 @@ def test_every_small_client_keeps_a_training_row(reader, targets):
     np.savez('a.npz', inputs=ROWS[:, None], targets=targets, patient=ROWS // 2)
     whole = npz(path='a.npz')
     if reader == 'csv':
-        whole = csv(path='a.csv', target='y', standardize=False)
+        whole = csv(path='a.csv', target='y', standardize=False, keep_ids=True)
     emptied = 100 - len(set(whole.columns['patient']))
     assert emptied
 

@@ -1,11 +1,15 @@
 """Every table reader gives the same result with and without the row index that pandas saves."""
 
+import re
+
 import numpy as np
 import pandas as pd
 import pytest
+from ruamel.yaml import YAML
 
 from bosphorus.simulator.calibration.tables import Overrides, read_rows
 from bosphorus.simulator.cluster.failures.availability import read_trace
+from bosphorus.simulator.diagnostics.errors import DataError
 from bosphorus.simulator.diagnostics.notices import collect_warnings
 from bosphorus.simulator.placement.files import csv as read_operations
 from bosphorus.simulator.registry import DATA, TOPOLOGIES
@@ -54,26 +58,44 @@ def test_a_named_index_is_dropped_unless_it_is_listed_as_an_input(tmp_path):
 
 @pytest.mark.usefixtures('datasets')
 @pytest.mark.parametrize('loader', ['csv', 'huggingface'])
-@pytest.mark.parametrize('name', ['Id', 'customer_id', 'PassengerId'])
-def test_an_id_is_dropped_and_named_once(tmp_path, loader, name):
-    file, frame = tmp_path / 'a.csv', SHUFFLED.rename_axis(name)
-    with collect_warnings() as warnings:
-        inputs, _ = inputs_of(loader, file, frame)
-    [warning] = warnings
-    assert name in warning
-    np.testing.assert_array_equal(inputs, inputs_of(loader, file, frame, index=False)[0])
-    assert inputs_of(loader, file, frame, keep_ids=True)[0].shape[1] == 3
-    repeated, text = inputs_of(loader, file, pd.concat([frame, frame]))
-    assert (repeated.shape[1], 'look like ids are used' in text) == (3, True)
+@pytest.mark.parametrize(
+    ('name', 'values'),
+    [
+        ('Id', SHUFFLED.index),
+        ('PassengerId', SHUFFLED.index // 5),
+        ('Index', 10_000 + 7 * SHUFFLED.index),
+        ('patient_id', [0, *range(19)]),
+        ('patient_no', [0, *range(19)]),
+    ],
+)
+def test_a_possible_id_is_rejected_until_it_is_dropped_or_kept(tmp_path, loader, name, values):
+    file, frame = tmp_path / 'a.csv', TABLE.set_axis(pd.Index(values, name=name))
+    with pytest.raises(DataError, match=f"may be ids \\('{name}'\\)") as caught:
+        inputs_of(loader, file, frame)
+    leaving_out, keeping = map(YAML(typ='safe').load, re.findall('`(.*?: .*?)`', str(caught.value)))
+    expected, _ = inputs_of(loader, file, frame, index=False)
+    np.testing.assert_array_equal(inputs_of(loader, file, frame, **leaving_out)[0], expected)
+    inputs, warnings = inputs_of(loader, file, frame, **keeping)
+    np.testing.assert_array_equal(inputs[:, 1:], expected)
+    assert name not in warnings
 
 
-def test_ids_that_restart_in_each_file_are_dropped_from_all(tmp_path):
-    for name, rows in ('a', 20), ('b', 1), ('test', 4):
-        TABLE[:rows].rename_axis('id').to_csv(tmp_path / f'{name}.csv')
+def test_a_possible_id_in_categories_is_kept(tmp_path):
+    frame = TABLE.assign(store_id=np.arange(20) % 3)
+    assert inputs_of('csv', tmp_path / 'a.csv', frame, categories=['store_id'])[0].shape[1] == 5
+
+
+def test_a_sorted_column_with_few_values_is_no_id(tmp_path):
+    frame = TABLE.assign(year=2000 + np.arange(20) // 4)
+    assert inputs_of('csv', tmp_path / 'a.csv', frame)[0].shape[1] == 3
+
+
+def test_row_numbers_that_restart_in_each_file_are_rejected(tmp_path):
+    for name, rows in ('a', 1), ('b', 20), ('test', 4):
+        TABLE[:rows].rename_axis('n').to_csv(tmp_path / f'{name}.csv')
     a, b, test = (str(tmp_path / f'{name}.csv') for name in ('a', 'b', 'test'))
-    with collect_warnings() as warnings:
-        assert DATA['csv'](path=[a, b], test_path=test, target='label').task.inputs == (2,)
-    assert sum("'id'" in warning for warning in warnings) == 1
+    with pytest.raises(DataError, match=r"`drop: \['a', 'n'\]`"):
+        DATA['csv'](path=[a, b], test_path=test, target='label', drop=['a'])
 
 
 def test_an_unnamed_column_of_measurements_is_kept(tmp_path):

@@ -31,7 +31,7 @@ def test_text_becomes_classes_and_one_hot_inputs(load):
 
 
 def test_integer_targets_are_classes_by_default(load):
-    text = 'x,y\n' + ''.join(f'{n},{10 * (n % 2)}\n' for n in range(20))
+    text = 'x,y\n' + ''.join(f'{n % 7},{10 * (n % 2)}\n' for n in range(20))
     assert set(load(text, 'y').train.targets) == {0, 1}
     values = load(text, 'y', kind='values')
     assert values.task == Task((1,), 1, False)
@@ -57,7 +57,7 @@ def test_missing_values_can_be_filled(load):
 
 
 def test_quotes_separators_and_byte_order_marks_are_understood(load):
-    text = '\ufeff"si;ze";kind\n' + ''.join(f'{n};"{n % 2}"\n' for n in range(20))
+    text = '\ufeff"si;ze";kind\n' + ''.join(f'{n % 7};"{n % 2}"\n' for n in range(20))
     assert load(text, separator=';').task == Task((1,), 2, True)
 
 
@@ -136,7 +136,7 @@ def test_semicolons_imply_decimal_commas_unless_the_numbers_contradict_it(load):
         (HEADER + ROWS.replace('cat', 'dog'), {}, 'at least two distinct target values'),
         (
             'x,kind\n' + ''.join(f't{n},{n % 2}\n' for n in range(200)),
-            {},
+            {'keep_ids': True},
             '200 distinct strings and looks like an id',
         ),
         (
