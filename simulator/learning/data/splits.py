@@ -81,16 +81,20 @@ def with_validation(
     )
 
 
+def dataset_sizes(data: Dataset, column: str | None) -> list[int]:
+    """Return the size of the training set, or of each client's that *column* names."""
+    if data.is_split_by_client and column is not None and column in data.columns:
+        return [*np.bincount(data.columns[column]).tolist()]  # a client's samples are consecutive
+    return [len(data.train.targets)]
+
+
 def _with_blocks_as_validation(data: Dataset, share: float, column: str | None) -> Dataset:
     """Hold out windows of tokens from the whole dataset, or from each client's."""
-    sizes = [len(data.train.targets)]
-    if data.is_split_by_client and column is not None and column in data.columns:
-        sizes = np.bincount(data.columns[column]).tolist()  # each client's samples are consecutive
     limit = None
     if token_files.is_unread(data.train):
         limit = token_files.HELD_OUT_TOKENS // data.task.steps if data.task.steps else 0
         limit = limit or len(data.test.targets)
-    kept, held = split_blocks(sizes, share, data.overlap, limit)
+    kept, held = split_blocks(dataset_sizes(data, column), share, data.overlap, limit)
     return data._replace(
         train=token_files.select_samples(data.train, kept),
         validation=token_files.read_samples(data.train, held),

@@ -105,7 +105,7 @@ def _check_skew(*, noise: float, rotation: float) -> None:
         )
 
 
-@PartitionProperties(valid=_check_skew, example={'noise': 0.1}, skews_features=True)
+@PartitionProperties(valid=_check_skew, example={'noise': 0.1})
 def feature_skew(
     rng: np.random.Generator,
     labels: Labels,

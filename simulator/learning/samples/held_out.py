@@ -11,10 +11,18 @@ from bosphorus.simulator.diagnostics.notices import warn
 from bosphorus.simulator.learning.arrays import freeze_array
 from bosphorus.simulator.learning.data.dataset import Dataset, Samples
 from bosphorus.simulator.learning.data.on_demand import select_rows
+from bosphorus.simulator.learning.data.splits import dataset_sizes
+from bosphorus.simulator.learning.data.user_datasets import CLIENT
+from bosphorus.simulator.learning.data.window_split import split_blocks
 from bosphorus.simulator.learning.partitions import Shards
 from bosphorus.simulator.learning.samples.batches import Indices
 from bosphorus.simulator.learning.samples.client_validation import NO_OWNER
 from bosphorus.simulator.seeds import Seeds
+
+NEEDS_CLIENT_TESTS = (
+    "Personal models must be tested on their own clients' data, because the clients may differ in "
+    'more than their labels. Add `client_test_fraction: 0.2` to `learning`.'
+)
 
 
 def hold_out(
@@ -91,19 +99,30 @@ def _sample_for_server(shards: Shards, count: int, rng: np.random.Generator) -> 
     return np.sort(rng.choice(candidates, count, replace=False))
 
 
+def _sample_for_test(shard: Indices, fraction: float, rng: np.random.Generator) -> Indices:
+    count = min(max(1, round(fraction * len(shard))), max(1, len(shard) - 1))
+    return rng.choice(shard, count, replace=False)
+
+
 def _split_off_tests(
     data: Dataset, shards: Shards, fraction: float, seeds: Seeds
 ) -> tuple[Dataset, Shards]:
     inputs, targets = data.train
     originals = len(inputs) // data.copies
-    is_test = np.zeros(originals, bool)
-    tests = []
-    for worker, shard in enumerate(shards):
-        count = min(max(1, round(fraction * len(shard))), max(1, len(shard) - 1))
-        rows = seeds.stream('client tests', worker=worker).choice(shard, count, replace=False)
-        tests.append(Samples(freeze_array(inputs[rows]), freeze_array(targets[rows])))
-        is_test[rows % originals] = True
-    is_kept = ~np.tile(is_test, data.copies)  # also remove the copies of test samples
+    if data.overlap:  # random windows would share tokens with their neighbors
+        kept, held = split_blocks(dataset_sizes(data, CLIENT), fraction, data.overlap)
+        test_rows = [np.intersect1d(shard[:], held) for shard in shards]
+        is_removed = np.ones(originals, bool)
+        is_removed[kept[:]] = False
+    else:
+        test_rows = [
+            _sample_for_test(shard, fraction, seeds.stream('client tests', worker=worker))
+            for worker, shard in enumerate(shards)
+        ]
+        is_removed = np.zeros(originals, bool)
+        is_removed[np.concatenate(test_rows) % originals] = True
+    tests = [Samples(freeze_array(inputs[rows]), freeze_array(targets[rows])) for rows in test_rows]
+    is_kept = ~np.tile(is_removed, data.copies)  # also remove the copies of test samples
     new_index = np.cumsum(is_kept) - 1
 
     def remaining(rows: Indices) -> Indices:

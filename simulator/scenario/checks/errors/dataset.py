@@ -7,6 +7,7 @@ from collections.abc import Iterator
 from bosphorus.simulator.keys.schema import Learning, Scenario
 from bosphorus.simulator.learning import Dataset
 from bosphorus.simulator.learning.data.joined_tables import FILE
+from bosphorus.simulator.learning.samples.held_out import NEEDS_CLIENT_TESTS
 from bosphorus.simulator.signatures import Violation
 
 
@@ -32,6 +33,15 @@ def check_site_files(section: Learning, data: Dataset, workers: int) -> Iterator
         '`partition: iid`.',
         at_key=True,
     )
+
+
+def check_client_tests(scenario: Scenario, partitioned: Dataset) -> Iterator[Violation]:
+    """Require test splits for personal models, unless the clients differ only in their labels."""
+    if not partitioned.held_out.lacks_client_tests or scenario.timing_only:
+        return
+    training = scenario.training
+    if training.properties.personal or training.properties.local_layers(**training.options):
+        yield Violation(('learning', 'partition'), NEEDS_CLIENT_TESTS, at_key=True)
 
 
 def check_loss_targets(scenario: Scenario, section: Learning, data: Dataset) -> Iterator[Violation]:

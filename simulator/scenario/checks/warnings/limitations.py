@@ -299,14 +299,6 @@ def _targets_without_test_split(scenario: Scenario, learning: LearningSetup) -> 
 
 def _partition(training: Choice, section: Learning, learning: LearningSetup) -> Iterator[str]:
     partition, properties = section.partition, training.properties
-    is_estimated = properties.federated and not section.client_test_fraction
-    if is_estimated and partition.properties.skews_features and learning.data.task.labels:
-        yield Diagnostic(
-            f'The accuracy per client is estimated from its labels, and does not reflect the '
-            f'feature skew of {partition.name}. Set `learning.client_test_fraction`, for example '
-            'to 0.2.',
-            'no_client_tests',
-        )
     is_default = partition == type(section).model_fields['partition'].default
     is_shared = all(len(shard) == len(learning.data.train.inputs) for shard in learning.shards)
     if properties.timeless and not is_default and not is_shared:

@@ -142,7 +142,7 @@ class ClientResults(Monitor):
                 return nothing, self._personal_by_label_mix(kept, numbers), 'label_mix'
             losses, accuracies, _ = kept.client_scores.T
             return losses, accuracies, 'client_tests' if splits else 'global_test'
-        if kept.model is None:
+        if kept.model is None or self._learning.held_out.lacks_client_tests:
             return nothing, nothing, ''
         if splits:
             losses, accuracies, _ = self._test_on_splits(kept.model.value, kept.statistics).T

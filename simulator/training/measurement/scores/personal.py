@@ -15,6 +15,7 @@ from bosphorus.simulator.learning.arrays import Floats
 from bosphorus.simulator.learning.models import Evaluation
 from bosphorus.simulator.learning.models.layout import normalization_layers
 from bosphorus.simulator.learning.samples.client_validation import client_validation_sets
+from bosphorus.simulator.learning.samples.held_out import NEEDS_CLIENT_TESTS
 from bosphorus.simulator.training.basics.privacy_ledger import PrivacyLedger
 from bosphorus.simulator.training.lazy.graph import Graph
 from bosphorus.simulator.training.lazy.vectors import trained_statistics
@@ -193,6 +194,8 @@ class PersonalEvaluator(Monitor):
         return self._board.observe(lambda: np.array(map_distinct(evaluate, models), float))
 
     def _evaluate(self) -> Evaluation:
+        if self._learning.held_out.lacks_client_tests and not self._board.timing_only:
+            raise DataError(NEEDS_CLIENT_TESTS)  # a program need not declare its personal models
         self._keep_for_saving()
         latest = self._evaluations.latest
         latest.client_scores = self._scores(self._workers, self._learning.held_out.client_tests)
