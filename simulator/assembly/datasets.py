@@ -25,6 +25,7 @@ from bosphorus.simulator.learning.data.downloads import (
     recorded_lookups,
     without_downloads,
 )
+from bosphorus.simulator.learning.data.window_split import UnorderedWindowsError
 from bosphorus.simulator.learning.task import Task, is_channels_first
 from bosphorus.simulator.seeds import Seeds
 from bosphorus.simulator.signatures import Choice, Entry, Shape
@@ -74,9 +75,14 @@ _cache: dict[tuple[Choice, RegressionSplit, int | None], _Loaded] = {}
 def dataset_of(section: Learning, seed: int) -> Dataset:
     """Load the dataset of a `learning` section."""
     choice, model = section.data, section.model
-    data = load_dataset(choice, seed)
     if choice.is_custom or model.is_custom:
-        return data
+        return load_dataset(choice, seed)
+    try:
+        data = load_dataset(choice, seed)
+    except UnorderedWindowsError:  # the model may read them as numbers, and not as tokens
+        data = load_dataset(with_options(choice, test_split=False), seed)
+        if _accepts(model, data.task):
+            raise
     if data.forms is not None:
         # For a model of features, such as `mlp`, the arrays are a series of numbers to forecast.
         reading = {'kind': 'values'}
@@ -86,7 +92,12 @@ def dataset_of(section: Learning, seed: int) -> Dataset:
         return data
     if _accepts(model, data.task):
         return data
-    return load_dataset(choice.catalogue.read({choice.key: {**choice.options, **reading}}), seed)
+    return load_dataset(with_options(choice, **reading), seed)
+
+
+def with_options(choice: Choice, **options: object) -> Choice:
+    """Return the same dataset with some other options."""
+    return choice.catalogue.read({choice.key: {**choice.options, **options}})
 
 
 @lru_cache(maxsize=16)

@@ -2,9 +2,11 @@
 
 from __future__ import annotations
 
+from collections.abc import Iterator
+from contextlib import contextmanager
 from statistics import fmean
 
-from bosphorus.simulator.diagnostics.errors import BosphorusError, DataError
+from bosphorus.simulator.diagnostics.errors import BosphorusError, DataError, PluginError
 from bosphorus.simulator.keys.schema import Learning as Section
 from bosphorus.simulator.keys.sections.batches import written_sizes
 from bosphorus.simulator.learning import Dataset, Model
@@ -34,16 +36,29 @@ def build_model(
     size = batch_size or min(size, len(data.train.inputs))
     is_builtin = not section.model.is_custom
     mean_size = mean_batch_size(section, data)
-    with training_on(TrainingData(data, size, plan, is_builtin, section.backend, mean_size)):
-        try:
-            model: Model = section.model(data.task)
-        except BosphorusError as error:
-            if data.forms is None or section.data.is_custom or not section.model.is_custom:
-                raise
-            raise DataError(f'{error} {_READ_AS_TOKENS}') from error
+    with (
+        training_on(TrainingData(data, size, plan, is_builtin, section.backend, mean_size)),
+        naming_inferred_tokens(section, data),
+    ):
+        model: Model = section.model(data.task)
     if not is_torch_model(model):
         _check_standard_samples(section, data)
     return model
+
+
+@contextmanager
+def naming_inferred_tokens(section: Section, data: Dataset) -> Iterator[None]:
+    """Add to the errors of a `with` block that a user's model got integers as token ids."""
+    try:
+        yield
+    except Exception as error:  # a model of numbers can fail on token ids in any way
+        if not (section.model.is_custom and data.forms is not None and data.task.causal):
+            raise
+        if not isinstance(error, BosphorusError):
+            error.add_note(_READ_AS_TOKENS)
+        elif isinstance(error, DataError | PluginError) and not section.data.is_custom:
+            raise DataError(f'{error} {_READ_AS_TOKENS}') from error
+        raise
 
 
 def mean_batch_size(section: Section, data: Dataset) -> int:

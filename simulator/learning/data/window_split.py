@@ -3,32 +3,29 @@
 from __future__ import annotations
 
 from collections import Counter
-from collections.abc import Iterator, Mapping, Sequence
+from collections.abc import Mapping, Sequence
 from contextlib import suppress
+from itertools import pairwise
 from typing import Any
 
 import numpy as np
-from numpy.lib.stride_tricks import sliding_window_view
 from numpy.typing import NDArray
 
 from bosphorus.simulator.diagnostics.errors import DataError
 from bosphorus.simulator.learning.data.on_demand import SampleSource
 from bosphorus.simulator.learning.samples.virtual_arrays import joined_ranges, spaced_positions
-from bosphorus.simulator.learning.torch_backend.seeding import generator_states, seeded
+from bosphorus.simulator.learning.torch_backend.seeding import seeded
 
 UNORDERED = -1
-"""The overlap of windows that share tokens with windows anywhere in their dataset."""
+"""The overlap of windows that may share tokens with windows anywhere in their dataset."""
 
 _MAX_BLOCKS = 1024
-_PROBED_PAIRS = 64
-_CERTAIN_OVERLAP = 16  # tokens; separate samples may share fewer by chance
-# This sample finds overlaps among shuffled windows of stride 1 in files of up to 3e9 tokens.
-_SEARCHED_WINDOWS = 2**14
-_SEARCHED_TOKENS = 2**22
-_EXPECTED_MATCHES = 256  # if each window overlaps one other; this bounds the search
-_MIN_MATCHES = 3
-_MIN_MATCHED_FRACTION = 0.2  # of windows; up to 0.09 match by chance in English characters
-_MIN_DISTINCT_TOKENS = 4  # padding, masks and sparse vectors match by chance
+_PROBED_PAIRS = 256
+_BREAKS = 0.02  # the fraction of pairs that may lie across two concatenated files
+
+
+class UnorderedWindowsError(DataError):
+    """Samples cannot be held out, because they may share tokens with any of the others."""
 
 
 def split_blocks(
@@ -51,11 +48,13 @@ def split_blocks(
     (32, [17, 18, 37, 38, 39])
     """
     if overlap == UNORDERED:
-        raise DataError(
-            'Cannot hold out windows of tokens that overlap and are shuffled or random, because '
-            'they would share tokens with training. Return the windows in the order of the file, '
-            'as in `tokens[i * stride : i * stride + length + 1]`; training shuffles them. Or pass '
-            '`(train, test)` from separate parts of the file, and no `validation`.'
+        raise UnorderedWindowsError(
+            'Cannot hold out samples of tokens that do not continue each other, because shuffled '
+            'or random windows would share tokens with training. Pass a test set from a separate '
+            'text, as `(train, test)` or `test_inputs`, and set neither `validation` nor '
+            '`client_test_fraction`. Or return the windows in order, as in `tokens[i * length : '
+            '(i + 1) * length + 1]`; training shuffles them. If no samples overlap, as with '
+            'separate texts, pass a dataset object with the attribute `disjoint = True`.'
         )
     kept: list[range] = []
     held = []
@@ -92,96 +91,36 @@ def _split_rows(rows: range, fraction: float, overlap: int) -> tuple[list[range]
 
 
 def count_overlapping(source: SampleSource) -> int:
-    """Return the number of following samples with which a window shares tokens, or `UNORDERED`."""
-    firsts = np.cumsum([0, *source.sizes[:-1]]).tolist()
-    rows = sorted({*spaced_positions(len(source) - 1, _PROBED_PAIRS).tolist(), *firsts})
-    with seeded(0):
-        states = generator_states()
-        pairs = [_windows(source, (row, row + 1)) for row in rows if row < len(source) - 1]
-        # A constant window matches at every stride.
-        pairs = [pair for pair in pairs if len(np.unique(pair[0])) > 1]
-        if not pairs:
-            return 0
-        if generator_states() != states and _ignores_index(source, rows):
-            return UNORDERED
-        strides = Counter((stride, len(pair[0])) for pair in pairs for stride in _strides(*pair))
-        regular = {key for key, count in strides.items() if 2 * count > len(pairs)}
-        certain = {(stride, size) for stride, size in strides if size - stride >= _CERTAIN_OVERLAP}
-        overlap = max(((size - 1) // stride for stride, size in regular | certain), default=0)
-        length = max(len(pair[0]) for pair in pairs)
-        if not regular and _has_distant_overlaps(source, overlap, length):
-            return UNORDERED
-    return overlap
+    """Return the number of following samples with which a window shares tokens, or `UNORDERED`.
 
-
-def _ignores_index(source: SampleSource, rows: Sequence[int]) -> bool:
-    """Return whether the random numbers, and not the index, choose most windows at *rows*."""
-    windows = set()
-    for row in rows:
-        with seeded(0):
-            windows.add(_window(source.fetch(row)).tobytes())
-    return 2 * len(windows) <= len(rows)
-
-
-def _has_distant_overlaps(source: SampleSource, overlap: int, length: int) -> bool:
-    """Return whether windows often continue in others that are over *overlap* rows away.
-
-    A text also repeats phrases, but most of these end inside both windows.
+    Only an order can be observed. Without one, a sample does not show whether it overlaps others.
     """
-    if length <= _CERTAIN_OVERLAP:
-        return False
-    count = min(len(source), _SEARCHED_WINDOWS, max(2, _SEARCHED_TOKENS // length))
-    # Not evenly spaced rows, which a regular permutation can map to evenly spaced positions.
-    rows = np.random.default_rng(0).choice(len(source), count, replace=False).tolist()
-    windows = dict(zip(rows, _windows(source, rows), strict=True))
-    probed = rows[: _EXPECTED_MATCHES * len(source) // count]
-    matches = [
-        (row, *_match(rest, windows[other]))
-        for row, other, rest in _shared_starts(windows, probed)
-        if abs(row - other) > overlap
-    ]
-    needed = max(_MIN_MATCHES, _MIN_MATCHED_FRACTION * len(probed) * count / len(source))
-    # Short phrases can outnumber the overlaps in a large file, so long matches also count alone.
-    for shortest in (_CERTAIN_OVERLAP, length // 2):
-        long = [(row, is_whole) for row, size, is_whole in matches if size >= shortest]
-        continued = [row for row, is_whole in long if is_whole]
-        if len({*continued}) >= needed and 2 * len(continued) >= len(long):
-            return True
-    return False
+    if all(getattr(dataset, 'disjoint', False) is True for dataset in source.datasets):
+        return 0
+    ends = {*np.cumsum(source.sizes).tolist()}
+    rows = spaced_positions(len(source), _PROBED_PAIRS).tolist()
+    with seeded(0):
+        if not token_vectors(source.fetch(0)):
+            return 0
+        pairs = [_pair_at(source, row) for row in rows if row + 1 not in ends]
+    pairs = [pair for pair in pairs if len(np.unique(pair[0])) > 1]  # others match at every stride
+    # Padding or a frequent token also matches between windows that are far apart.
+    order = np.random.default_rng(0).permutation(len(pairs))
+    unrelated = [(pairs[first][0], pairs[second][1]) for first, second in pairwise(order)]
+    strides = _common_strides(pairs) - _common_strides(unrelated)
+    return max(((size - 1) // stride for stride, size in strides), default=UNORDERED)
 
 
-def _shared_starts(
-    windows: Mapping[int, NDArray[Any]], rows: Sequence[int]
-) -> Iterator[tuple[int, int, NDArray[Any]]]:
-    """Yield a row of *rows*, a row whose start is inside its window, and the window from there."""
-    weights = np.random.default_rng(0).integers(2**63, size=_CERTAIN_OVERLAP)  # of a hash
-    starts = {
-        int(window[:_CERTAIN_OVERLAP] @ weights): row
-        for row, window in windows.items()
-        if len(window) >= _CERTAIN_OVERLAP
-        and len({*window[:_CERTAIN_OVERLAP].tolist()}) >= _MIN_DISTINCT_TOKENS
-    }
-    for row in rows:
-        if len(window := windows[row]) > _CERTAIN_OVERLAP:
-            hashes = sliding_window_view(window[1:], _CERTAIN_OVERLAP) @ weights
-            for position, key in enumerate(hashes.tolist(), 1):
-                if key in starts:
-                    yield row, starts[key], window[position:]
+def _pair_at(source: SampleSource, row: int) -> tuple[NDArray[Any], NDArray[Any]]:
+    window, following = (_window(source.fetch(own)).astype(np.int64) for own in (row, row + 1))
+    source.release_pages()
+    return window, following
 
 
-def _match(first: NDArray[Any], second: NDArray[Any]) -> tuple[int, bool]:
-    """Return the length of the common start of two windows, and whether one of them ends there."""
-    is_equal = first[: len(second)] == second[: len(first)]
-    return (len(is_equal), True) if is_equal.all() else (int(is_equal.argmin()), False)
-
-
-def _windows(source: SampleSource, rows: Sequence[int]) -> list[NDArray[np.int64]]:
-    windows = []
-    for number, row in enumerate(rows, 1):
-        windows.append(_window(source.fetch(row)).astype(np.int64))
-        if number % _PROBED_PAIRS == 0:
-            source.release_pages()
-    return windows
+def _common_strides(pairs: Sequence[tuple[NDArray[Any], NDArray[Any]]]) -> set[tuple[int, int]]:
+    """Return each stride that almost all *pairs* of windows have, with the windows' length."""
+    counts = Counter((stride, len(pair[0])) for pair in pairs for stride in _strides(*pair))
+    return {key for key, count in counts.items() if count >= (1 - _BREAKS) * len(pairs)}
 
 
 def _strides(window: NDArray[Any], following: NDArray[Any]) -> list[int]:
@@ -190,8 +129,7 @@ def _strides(window: NDArray[Any], following: NDArray[Any]) -> list[int]:
     return [
         int(start)
         for start in starts
-        if np.array_equal(rest := window[start:], following[: len(rest)])
-        and (len(rest) < _CERTAIN_OVERLAP or (rest != rest[0]).any())  # not only padding
+        if np.array_equal(window[start:], following[: len(window) - start])
     ]
 
 

@@ -15,12 +15,13 @@ from click.testing import CliRunner
 from scipy.stats import chisquare
 
 import bosphorus
-from bosphorus.plugin import AttackProperties
+from bosphorus.plugin import AttackProperties, Network, dense, flatten, head
 from bosphorus.simulator.assembly.trained import Trained
 from bosphorus.simulator.cli import main
 from bosphorus.simulator.files.digests import content_digests
 from bosphorus.simulator.files.mapped import pickle_by_reference
 from bosphorus.simulator.learning.data import token_files
+from bosphorus.simulator.learning.data.token_arrays import TokenPairs
 from bosphorus.simulator.learning.data.user_datasets import UserDataset
 from bosphorus.simulator.learning.samples.batches import Batches
 from bosphorus.simulator.learning.samples.virtual_arrays import VirtualIndices
@@ -121,7 +122,7 @@ class Dictionaries(Windows):
 def mapped_pairs():
     tokens = np.memmap('train.bin', np.uint16, 'r')
     rows = tokens[: len(tokens) // LENGTH * LENGTH].reshape(-1, LENGTH)
-    return rows[:, :-1], rows[:, 1:]
+    return rows[8:, :-1], rows[8:, 1:], rows[:8, :-1], rows[:8, 1:]
 
 
 def few_windows():
@@ -169,6 +170,8 @@ def test_a_run_on_four_gigabytes_needs_no_more_memory(make, learning, changes):
 
 
 class Masked(Windows):
+    disjoint = True
+
     def __getitem__(self, index):
         tokens, _ = super().__getitem__(index)
         return np.where(tokens % 2, 0, tokens), np.where(tokens % 2, tokens, -100)
@@ -442,7 +445,8 @@ def test_other_processes_get_the_name_of_the_file_and_not_its_content():
 
 
 def shifted(dtype=np.int64):
-    windows = np.random.default_rng(0).integers(0, VOCABULARY, (200, 9)).astype(dtype)
+    tokens = np.random.default_rng(0).integers(0, VOCABULARY, 1601).astype(dtype)
+    windows = np.lib.stride_tricks.sliding_window_view(tokens, 9)[::8]
     return windows[:, :-1], windows[:, 1:]
 
 
@@ -460,7 +464,7 @@ def test_shifted_arrays_train_a_module_as_a_tensor_dataset_does(dtype):
 def test_other_integer_arrays_and_models_of_features_stay_a_regression():
     inputs, targets = shifted()
     assert 'test_perplexity' in run((inputs, targets, inputs[:9], targets[:9])).summary
-    for pair in [(inputs, targets), (inputs, targets[::-1])]:
+    for pair in [(inputs, targets), (inputs[::-1], targets[::-1]), (inputs, targets[::-1])]:
         as_floats = run(tuple(array.astype(float) for array in pair), {'model': 'linear'})
         assert run(pair, {'model': 'linear'}).summary['test_loss'] == as_floats.summary['test_loss']
 
@@ -473,6 +477,18 @@ def test_a_module_that_fails_on_counts_is_told_that_they_became_token_ids():
     with pytest.raises(bosphorus.BosphorusError, match=r'read as token ids.*pass floats'):
         run(shifted(), model)
     assert run(shifted(float), model).finished
+
+
+@pytest.mark.parametrize('is_object', [False, True])
+def test_a_network_that_fails_on_counts_in_the_run_is_told_so_too(is_object):
+    def forecaster(task):
+        output = head(None, task)
+        layers = [flatten(task.inputs), dense(8, output.units, 'glorot_uniform')]
+        return Network(layers, output.loss)
+
+    with pytest.raises(bosphorus.BosphorusError, match=r'IndexError.*read as token ids'):
+        run(TokenPairs(*shifted()) if is_object else shifted(), {'model': forecaster})
+    assert run(shifted(float), {'model': forecaster}).finished
 
 
 # The dataset `text`

@@ -12,6 +12,9 @@ from bosphorus.simulator.learning.data import token_files
 from bosphorus.simulator.learning.data.splits import with_validation
 from bosphorus.simulator.learning.data.token_arrays import token_dataset
 from bosphorus.simulator.learning.data.user_datasets import UserDataset
+from bosphorus.simulator.learning.learning import deal
+from bosphorus.simulator.registry import PARTITIONS
+from bosphorus.simulator.seeds import Seeds
 
 LENGTH = 32
 
@@ -59,7 +62,7 @@ def pairs_as_windows(samples):
 
 
 @pytest.mark.parametrize('count', [4900, 9000])
-@pytest.mark.parametrize('stride', [1, 7, LENGTH - 1, LENGTH, 2 * LENGTH])
+@pytest.mark.parametrize('stride', [1, 7, LENGTH - 1, LENGTH])
 def test_splits_cover_the_dataset_and_share_no_token(count, stride):
     data = UserDataset(Numbered(count, stride))(None)
     assert len(data.train.inputs) == count * 4 // 5
@@ -119,6 +122,10 @@ def characters():
     return np.frombuffer('\n\n'.join(paragraphs).encode(), np.uint8).astype(int)
 
 
+def uniform(size, count):
+    return np.random.default_rng(0).integers(size, size=count)
+
+
 LEAKING = {
     'few': lambda: shuffled(np.arange(300), 1),
     'half windows': lambda: shuffled(np.arange(50_000), LENGTH // 2),
@@ -127,6 +134,18 @@ LEAKING = {
     'characters': lambda: shuffled(characters(), 1, 64),
     'half windows of characters': lambda: shuffled(characters(), 32, 64),
     'random, in a short epoch': lambda: at_random(np.arange(1_000_000), 50),
+    'short': lambda: shuffled(uniform(50, 700), 1, 8),
+    'short, of two tokens': lambda: shuffled(uniform(2, 700), 1, 8),
+    'short and sparse': lambda: shuffled((uniform(400, 9000) == 0).astype(int), 1, 200),
+    'shuffled blocks': lambda: Windows(
+        np.arange(3000), 2000, lambda row: row // 20 * 37 % 100 * 20 + row % 20
+    ),
+    'half in order': lambda: Windows(
+        np.arange(3000), 2000, lambda row: row if row < 1200 else row * 37 % 2000
+    ),
+    'random offsets': lambda: Windows(
+        np.arange(70_000), 2000, lambda row: row * LENGTH + random.randrange(LENGTH)
+    ),
     'random, unread': lambda: at_random(np.arange(100_000), 9000),
 }
 
@@ -134,7 +153,7 @@ LEAKING = {
 @pytest.mark.slow
 @pytest.mark.parametrize('name', LEAKING)
 def test_overlapping_windows_without_an_order_are_not_split(name):
-    train, remedy = LEAKING[name](), 'shuffled or random.* in the order of the file'
+    train, remedy = LEAKING[name](), 'shuffled or random.* windows in order'
     with pytest.raises(DataError, match=remedy):
         UserDataset(train)
     data = UserDataset((train, Windows(train.tokens, 5, int, train.length)))(None)
@@ -150,16 +169,35 @@ def test_shuffled_arrays_are_not_split():
         token_dataset('a', [windows[:, :-1], windows[:, 1:]], '', {}, test_split=True)
 
 
-@pytest.mark.slow
-@pytest.mark.parametrize('length', [8, 16, 20, 32, 64, 256])
-def test_shuffled_windows_of_a_text_that_do_not_overlap_are_split(length):
-    windows = shuffled(characters(), length, length)
+def test_samples_without_an_order_are_split_if_their_dataset_declares_them_disjoint():
+    windows = shuffled(np.arange(5000), 9, 8)
+    with pytest.raises(DataError, match='`disjoint = True`'):
+        UserDataset(windows)
+    windows.disjoint = True
     data = UserDataset(windows)(None)
-    assert len(data.train.inputs) == pytest.approx(0.8 * len(windows), abs=1)
+    assert (len(data.train.inputs), len(data.test.inputs)) == (444, 111)
+    assert len(with_validation(data, 0.25, np.random.default_rng(0)).validation.inputs) == 111
 
 
-def test_windows_with_a_random_offset_are_held_out_in_blocks():
-    windows = Windows(np.arange(70_000), 2000, lambda row: row * LENGTH + random.randrange(LENGTH))
-    data = UserDataset(windows)(None)
-    for _ in range(3):
-        assert not np.isin(data.test.inputs, data.train.inputs[:]).any()
+@pytest.mark.parametrize('stride', [1, 8])
+@pytest.mark.parametrize(
+    'tokens',
+    [lambda: uniform(2, 4000), lambda: np.arange(4000) % 10, lambda: characters()[:4000]],
+    ids=['binary', 'periodic', 'text'],
+)
+def test_short_windows_in_order_are_split(tokens, stride):
+    windows = Windows(tokens(), 400, lambda row: row * stride, 8)
+    assert UserDataset(windows)(None).overlap == 8 // stride
+
+
+@pytest.mark.parametrize('by_client', [False, True])
+def test_the_test_splits_of_clients_share_no_token_with_training(by_client):
+    value = [Numbered(2000, 1), Numbered(2000, 1, first=2100)] if by_client else Numbered(4000, 1)
+    partition = PARTITIONS.read({'column': {'name': 'client'}} if by_client else 'iid')
+    data, shards = deal(
+        UserDataset(value)(None), partition, workers=2, seeds=Seeds(0), client_test_fraction=0.2
+    )
+    trained = pairs_as_windows(data.train)[np.concatenate(shards)]
+    for test in data.held_out.client_tests:
+        assert len(test.inputs) > 100
+        assert not np.isin(pairs_as_windows(test), trained).any()
