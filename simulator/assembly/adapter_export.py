@@ -53,7 +53,7 @@ def write_adapter(file: Path, arrays: Mapping[str, NDArray[Any]], folder: Path) 
         is_near = base.is_relative_to(Path.cwd())
         name = base.relative_to(Path.cwd()).as_posix() if is_near else stored_path(base, Path.cwd())
         record['config'][_BASE_KEY] = name
-    write_tensors(saved, folder / ADAPTER_WEIGHTS)
+    write_tensors(saved, arrays, folder / ADAPTER_WEIGHTS)
     write_text(folder / ADAPTER_CONFIG, json.dumps(record['config'], indent=2) + '\n')
 
 

@@ -15,6 +15,7 @@ from bosphorus.simulator.diagnostics.errors import BosphorusError, DataError
 from bosphorus.simulator.keys.schema import Learning as Section
 from bosphorus.simulator.learning import Dataset, Learning, Model
 from bosphorus.simulator.learning.models.layout import (
+    check_axis_order,
     check_same,
     check_vocabulary,
     common,
@@ -47,6 +48,7 @@ def check_start(section: Section, seed: int, model: Model, data: Dataset) -> Non
 
     arrays = complete_adapter(model, read_model(file), file)
     check_vocabulary(data.vocabulary, arrays)
+    check_axis_order(model, arrays)
     check_unseen(file, section, data)
     if section.start_layers == 'fitting':
         common(model, arrays)

@@ -11,7 +11,7 @@ from pydantic import ValidationError
 from ruamel.yaml import YAML
 from ruamel.yaml.error import YAMLError
 
-from bosphorus.simulator.assembly.datasets import dataset_of
+from bosphorus.simulator.assembly.datasets import dataset_of, with_options
 from bosphorus.simulator.assembly.model import build_model
 from bosphorus.simulator.assembly.model_files import find_model_file, read_model
 from bosphorus.simulator.assembly.relocation import relocate
@@ -21,7 +21,13 @@ from bosphorus.simulator.keys.document import parse, read_text
 from bosphorus.simulator.keys.schema import Scenario
 from bosphorus.simulator.learning import Dataset, Model, Task
 from bosphorus.simulator.learning.arrays import Floats
-from bosphorus.simulator.learning.models.layout import layout, restore
+from bosphorus.simulator.learning.models.layout import (
+    FORMER_LAYOUT,
+    check_axis_order,
+    layout,
+    restore,
+)
+from bosphorus.simulator.results.formats.format12_weights import has_former_layout
 from bosphorus.simulator.results.formats.stored_scenarios import current_scenario, scenario_of_model
 from bosphorus.simulator.results.traces import read_manifest, stored_format
 
@@ -70,12 +76,17 @@ class Trained(NamedTuple):
             raise DataError(
                 f'The run in {file.parent} has no `learning` section, so it has no model.'
             )
-        data = dataset_of(scenario.learning, scenario.seed)
+        section = scenario.learning
+        if not section.data.is_custom and 'keep_ids' in section.data.options:
+            # The run has finished, so its columns need no decision.
+            section = section.model_copy(update={'data': with_options(section.data, keep_ids=True)})
+        data = dataset_of(section, scenario.seed)
         model = build_model(scenario.learning, data)
         arrays = read_model(file)
         if size := _stored_vocab_size(model, data.task, arrays):
             data = data._replace(task=data.task._replace(tokens=size, outputs=size))
             model = build_model(scenario.learning, data)
+        check_axis_order(model, arrays)
         try:
             parameters = restore(model, arrays)
         except DataError:
@@ -98,6 +109,12 @@ def _stored_vocab_size(model: Model, task: Task, arrays: Mapping[str, Any]) -> i
             if theirs != ours == str(task.tokens) and theirs.isdecimal():
                 return int(theirs)
     return None
+
+
+def reject_former_layout(scenario: Mapping[str, Any], arrays: Mapping[str, Any]) -> None:
+    """Raise a `DataError` if a run's weights would read torchvision's images in the wrong order."""
+    if has_former_layout(scenario, arrays):
+        raise DataError(FORMER_LAYOUT)
 
 
 def scenario_as_run(folder: Path) -> dict[str, Any]:

@@ -16,6 +16,7 @@ from bosphorus.simulator.recording.files import make_folder
 
 SUFFIX = '.safetensors'
 
+_RECORDED = ('creator', 'input_shape')  # for `check_axis_order`
 _FLOATS = {'F64': '<f8', 'F32': '<f4', 'F16': '<f2'}
 _INTEGERS = {'BOOL': '?'} | {
     f'{kind}{8 * size}': f'<{kind.lower()}{size}' for kind in 'IU' for size in (1, 2, 4, 8)
@@ -36,6 +37,8 @@ def read_weights(file: Path) -> dict[str, NDArray[Any]]:
     library = _library()
     try:
         tensors = dict(library.deserialize(file.read_bytes()))
+        with library.safe_open(file, 'numpy') as opened:
+            metadata = opened.metadata() or {}
     except (OSError, library.SafetensorError) as error:
         raise DataError(f'{file}: The file cannot be read as safetensors ({error}).') from error
     floats, integers = {}, {}
@@ -49,6 +52,8 @@ def read_weights(file: Path) -> dict[str, NDArray[Any]]:
     if not floats:
         raise DataError(f'{file} contains no floating-point tensors to use as parameters.')
     held = {'parameters': np.concatenate([*floats.values()]), 'layout': np.array([*floats])}
+    if metadata.get('creator') == 'Bosphorus':
+        held |= {key: np.array(metadata[key]) for key in _RECORDED if key in metadata}
     if integers:
         held['buffers'] = np.concatenate([*integers.values()], dtype=np.float64)
         held['buffer_layout'] = np.array([*integers])
@@ -80,7 +85,7 @@ def write_weights(held: dict[str, NDArray[Any]], file: Path) -> None:
             f'The file name {file} must end in {SUFFIX}. Use {file.with_suffix(SUFFIX)}.'
         )
     make_folder(file.parent)
-    write_tensors(named_tensors(held), file)
+    write_tensors(named_tensors(held), held, file)
 
 
 def named_tensors(held: Mapping[str, NDArray[Any]]) -> dict[str, NDArray[Any]]:
@@ -102,10 +107,13 @@ def named_tensors(held: Mapping[str, NDArray[Any]]) -> dict[str, NDArray[Any]]:
     return {name.removeprefix(root).replace('/', '.'): values for name, values in tensors.items()}
 
 
-def write_tensors(tensors: Mapping[str, NDArray[Any]], file: Path) -> None:
-    """Write a safetensors file atomically. Only an earlier export is replaced."""
+def write_tensors(
+    tensors: Mapping[str, NDArray[Any]], held: Mapping[str, NDArray[Any]], file: Path
+) -> None:
+    """Write *tensors* of the checkpoint *held* atomically. Only an earlier export is replaced."""
     prepare_output(file, rb'"creator":"Bosphorus"')
     metadata = {'format': 'pt', 'creator': 'Bosphorus'}  # `transformers` requires the format
+    metadata |= {key: str(held[key]) for key in _RECORDED if key in held}
     with replacing(file) as temporary:
         _library().numpy.save_file(
             {key: value.copy() for key, value in tensors.items()}, temporary, metadata

@@ -45,7 +45,7 @@ class Task(NamedTuple):
         The NumPy type of inputs that are neither float32 nor tokens, such as `uint8`.
     is_native : bool
         Whether the samples are in the layout that the user chose, so that a PyTorch module gets
-        them unchanged. Otherwise, images are transposed for a module that expects channels first.
+        them unchanged. Otherwise, it gets images of a known layout with their channels first.
     ignore_index : int
         The dataset's own label for a step without a target, which a module's custom loss gets in
         place of `NONE`.

@@ -212,9 +212,9 @@ def npz(
         Whether targets are ``classes`` (in sorted order) or ``values``. By default, strings,
         integers and one-hot rows are classes.
     layout : str
-        How the file stores images. ``channels_first`` is PyTorch's (N, C, H, W); it is converted
-        to the ``channels_last`` (N, H, W, C) that built-in models expect. By default, arrays are
-        left as stored.
+        How the file stores images: ``channels_first`` is (N, C, H, W), and ``channels_last`` is
+        (N, H, W, C). A PyTorch module then gets the channels first, and a built-in model last. By
+        default, arrays are left as stored.
     standardize : bool
         Scale inputs (and regression targets) to mean 0 and standard deviation 1.
     test_split : bool
@@ -318,7 +318,8 @@ def idx(
                 f'{path}: Expected one integer label per sample, found {array.dtype} values '
                 f'of shape {array.shape}.'
             )
-    return dataset_from_arrays(images, arrays, digest(*raw), kind='classes')
+    data = dataset_from_arrays(images, arrays, digest(*raw), kind='classes')
+    return data._replace(has_known_layout=len(data.task.inputs) == 2)  # gray, as in MNIST
 
 
 def archive(path: str, raw: bytes) -> dict[str, NDArray[Any]]:

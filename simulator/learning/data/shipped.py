@@ -43,7 +43,8 @@ def digits(rng: np.random.Generator | None = None, *, shuffled: bool = False) ->
     if shuffled:
         order = (rng or np.random.default_rng(0)).permutation(inputs[0].size)
         inputs = inputs.reshape(len(inputs), -1)[:, order].reshape(inputs.shape)
-    return dataset('digits', inputs / 16, targets.astype(np.intp), sha256=digest)
+    data = dataset('digits', inputs / 16, targets.astype(np.intp), sha256=digest)
+    return data._replace(has_known_layout=True)
 
 
 def iris(_rng: np.random.Generator | None = None) -> Dataset:

@@ -17,6 +17,11 @@ from bosphorus.simulator.learning.torch_backend.detection import is_torch_model
 if TYPE_CHECKING:
     from bosphorus.simulator.learning.torch_backend.model import TorchModel
 
+FORMER_LAYOUT = (
+    'The weights are from Bosphorus 0.15.0 or earlier, which gave images channels last to a module '
+    'that accepted both orders. They would not fit images with channels first. Train it again.'
+)
+
 
 def normalization_layers(model: Model) -> list[str]:
     """Return the names of the normalization layers that have parameters, such as batch norm.
@@ -79,6 +84,7 @@ def checkpoint(
     if is_torch_model(model):
         arrays |= _frozen_groups(model)
         arrays['root'] = np.array(model.root)
+        arrays['input_shape'] = np.array('x'.join(map(str, model.input_shape)))
         if adapter := model.describe_adapter():
             arrays['adapter'] = np.array(adapter)
         if buffers := _with_shapes(model.buffer_arrays(statistics)):
@@ -189,6 +195,23 @@ def check_vocabulary(known: tuple[str, ...], held: Mapping[str, NDArray[Any]]) -
             'The checkpoint was trained with a different vocabulary. Use the same text and '
             'the same values for the dataset options `unit`, `vocab_size` and `lower`.'
         )
+
+
+def check_axis_order(model: Model, held: Mapping[str, NDArray[Any]]) -> None:
+    """Raise a `DataError` if a run has trained a module's checkpoint on transposed samples."""
+    if not is_torch_model(model) or {'root', 'creator'}.isdisjoint(held):  # not from a run
+        return
+    if 'input_shape' in held:
+        shapes = str(held['input_shape']).split('x'), map(str, model.input_shape)
+        theirs, ours = ([size for size in shape if size != '1'] for shape in shapes)
+        if theirs != ours and sorted(theirs) == sorted(ours):
+            raise DataError(
+                f'The checkpoint was trained on samples of shape {held["input_shape"]}, but this '
+                f'module gets {"x".join(map(str, model.input_shape))}. Use the same `layout` as in '
+                'its run, or train it again.'
+            )
+    elif model.accepts_both_layouts():
+        raise DataError(FORMER_LAYOUT)
 
 
 def load_matching_layers(

@@ -27,7 +27,6 @@ from bosphorus.simulator.learning.torch_backend.preparation.copying import (
     independent_of,
     lost_hooks,
 )
-from bosphorus.simulator.learning.torch_backend.preparation.layout_guards import guard_layout
 from bosphorus.simulator.learning.torch_backend.preparation.loss_inputs import (
     depends_on_module,
     mixes_copies,
@@ -85,8 +84,6 @@ class Template(NamedTuple):
         with a copy of it.
     in_eval : frozenset of str
         The submodules that the user has put in evaluation mode, and that stay in it.
-    lost_hooks : tuple of str
-        The parameters whose gradient hooks the copy lacks.
     known_objective : Objective, optional
         The result of `objective`, which calls the loss and so needs the state of a trial pass.
     """
@@ -100,7 +97,6 @@ class Template(NamedTuple):
     is_initialized: bool
     loss_reads_module: bool = False
     in_eval: frozenset[str] = frozenset()
-    lost_hooks: tuple[str, ...] = ()
     known_objective: Objective | None = None
 
     def objective(self) -> Objective:
@@ -195,10 +191,13 @@ def make_template(
             )
         template = _uncopied(module, loss, formats, rebuilt, in_eval)
     if not copy_error and (hooked := lost_hooks(module)):
-        template = template._replace(lost_hooks=hooked)
-        if not _share_parameters(module, rebuilt := rebuild()):
-            with suppress(DataError):  # the copy then trains, with a warning
-                template = _uncopied(module, loss, formats, rebuilt, in_eval)
+        if _share_parameters(module, rebuilt := rebuild()):
+            raise DataError(
+                f'torch: The gradient hook on `{hooked[0]}` would not run, because the run trains '
+                f'a copy of `{type(module).__name__}`. Pass a function that constructs a new '
+                'module and registers the hook.'
+            )
+        template = _uncopied(module, loss, formats, rebuilt, in_eval)
     # Hooks may leave values for a step in objects that all threads would share.
     reads_module |= template.loss_reads_module or (step is not None and _has_hooks(module))
     objective = template.objective()
@@ -323,6 +322,7 @@ def _first_accepted(
     import torch
 
     failures: list[tuple[InputFormat, Any, Exception]] = []
+    has_other_layout = len({form.channels_first for form in formats}) > 1
     for form in formats:
         inputs = with_step_padding(fresh, form)
         module, loss = fresh()
@@ -333,17 +333,13 @@ def _first_accepted(
         try:
             with ExitStack() as stack, torch.no_grad():
                 stack.enter_context(nullcontext() if original is None else independent_of(original))
-                if formats[-1].channels_first > inputs.channels_first:
-                    guard_layout(
-                        stack,
-                        module,
-                        samples.inputs,
-                        inputs.data.dataset,
-                        is_copy=original is not None,
-                    )
+                if has_other_layout:
+                    _guard_lazy_convolutions(stack, module, inputs.shape)
                 outputs = inputs.run(module, samples)
                 if outputs is None and form is not formats[-1]:  # it may skip small batches
                     continue
+                if has_other_layout and loss is None and inputs.step is None:
+                    Objective(inputs, None, outputs)  # outputs of another shape are a failure too
                 accepted = _with_simulated_length(module, with_accepted_padding(module, inputs))
                 accepted = with_loss_padding(module, loss, accepted)
                 is_initialized = _fills_buffers_once(module, accepted, buffers)
@@ -358,15 +354,36 @@ def _first_accepted(
             raise
         except Exception as error:  # noqa: BLE001 - the user's code can raise anything
             failures.append((inputs, getattr(batch, 'shape', None), error))
-    (_, shape, first), *others = failures
-    for inputs, other_shape, other in others:
-        if inputs.step is None:
-            first.add_note(
-                f'The inputs had shape {tuple(shape)}. With channels first, {tuple(other_shape)}, '
-                f'the module fails too: {other}'
-            )
+    raise _first_failure(module, failures)
+
+
+def _first_failure(module: Any, failures: list[tuple[InputFormat, Any, Exception]]) -> Exception:
+    """Return the error of the first format, with notes on the shapes and errors of the others."""
+    (inputs, shape, first), *others = failures
+    for _, other_shape, other in others if inputs.step is None else ():
+        first.add_note(
+            f'The inputs had shape {tuple(shape)}. With shape {tuple(other_shape)}, the module '
+            f'fails too: {other}'
+        )
     _explain_missing_arguments(module, inputs, first)
-    raise first
+    return first
+
+
+def _guard_lazy_convolutions(stack: ExitStack, module: Any, image: tuple[int, ...]) -> None:
+    """Let a `LazyConv2d`, which accepts every layout, fail unless it clearly gets the channels."""
+    import torch
+
+    def reject(_: Any, arguments: tuple[Any, ...]) -> None:
+        _, *shape = arguments[0].shape
+        if sorted(shape) == sorted(image) and (len(shape) == 2 or shape[0] >= min(shape[1:])):
+            raise ValueError(
+                f'`LazyConv2d` cannot tell which axis of {tuple(shape)} holds the channels. Use '
+                '`Conv2d`.'
+            )
+
+    for layer in module.modules():
+        if isinstance(layer, torch.nn.LazyConv2d):
+            stack.enter_context(layer.register_forward_pre_hook(reject, prepend=True))
 
 
 def _explain_missing_arguments(module: Any, inputs: InputFormat, error: Exception) -> None:

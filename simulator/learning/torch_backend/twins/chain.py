@@ -79,9 +79,8 @@ class Chain:
         self.has_log_softmax = False
         self._channels = 1
         if form.channels_first:
-            self._channels = prod(shape[2:])
-            shape = self._channels, *shape[:2]
-        outputs = Confinement(module, self._handlers()).call(self._new_tensor(shape))
+            self._channels = form.shape[0]
+        outputs = Confinement(module, self._handlers()).call(self._new_tensor(form.shape))
         require(outputs is self._latest, 'it does not return just the result of its last layer')
         self._arrange_as_vector()
 
