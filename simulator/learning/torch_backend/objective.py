@@ -150,9 +150,14 @@ class Objective:
 
     def _accepts(self, custom: Callable[..., Tensor], outputs: Any, targets: Tensor) -> bool:
         """Return whether the user's loss takes the module's output object and not its logits."""
-        with suppress(Exception):  # a loss for tensors can fail in any way
-            return bool(custom(outputs, self.arguments(outputs, targets)[1]).ndim == 0)
-        return False
+        try:
+            custom(outputs, self.arguments(outputs, targets)[1])
+        except (TypeError, AttributeError, LookupError) as error:
+            # A loss may accept both. Its own mistake must not select its branch for logits.
+            if not _expected_tensor(error, outputs):
+                raise
+            return False
+        return True
 
     def _check_outputs(self, outputs: Any) -> None:
         if not isinstance(logits_of(outputs), self._torch.Tensor):
@@ -195,6 +200,13 @@ def logits_of(outputs: Any) -> Any:
     if isinstance(outputs, Mapping) and 'logits' in outputs:
         return outputs['logits']
     return getattr(outputs, 'logits', outputs)
+
+
+def _expected_tensor(error: Exception, outputs: Any) -> bool:
+    """Return whether *error* can come from using an output object as if it were its logits."""
+    if isinstance(error, AttributeError):
+        return error.obj is outputs and hasattr(logits_of(outputs), error.name or '')
+    return not (isinstance(error, KeyError) and isinstance(error.args[0], str))
 
 
 def _pairs_different_samples(warning: str) -> bool:

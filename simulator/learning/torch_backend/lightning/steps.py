@@ -12,14 +12,11 @@ from functools import wraps
 from itertools import chain
 from typing import Any
 
-from bosphorus.simulator.diagnostics.tracebacks import described_error
+from bosphorus.simulator.diagnostics.errors import BosphorusError, DataError
+from bosphorus.simulator.diagnostics.tracebacks import described_error, place_of
 from bosphorus.simulator.host.torch_internals import tree_leaves
 from bosphorus.simulator.learning.torch_backend.lightning.history import History, continuing
-from bosphorus.simulator.learning.torch_backend.lightning.trainer import (
-    Trainer,
-    rates_of,
-    warn_about_hook,
-)
+from bosphorus.simulator.learning.torch_backend.lightning.trainer import Trainer, rates_of
 from bosphorus.simulator.learning.torch_backend.scoring.batch_means import as_number, weighted_mean
 from bosphorus.simulator.learning.torch_backend.scoring.metric_forms import is_metric_object
 from bosphorus.simulator.learning.torch_backend.seeding import seeded
@@ -75,8 +72,8 @@ def validate(
     batches: Iterable[tuple[Any, int]],
     on_batch: Callable[[Any, list[Any]], None] | None = None,
     history: History | None = None,
-) -> Logged | None:
-    """Run a validation epoch on batches and their sizes. If it fails, warn and return None.
+) -> Logged:
+    """Run a validation epoch on batches and their sizes.
 
     *on_batch* gets each batch, and the results of the step's calls of `forward`. With a *history*,
     the epoch continues from the earlier ones, and adds its own changes.
@@ -84,23 +81,23 @@ def validate(
     module = trainer.lightning_module
     trainer.validating = True
     try:
-        with _tolerating_failure() as errors, seeded(0):  # the training does not depend on it
+        with seeded(0):  # the training does not depend on it
             trainer.start_epoch()
             for metric in filter(is_metric_object, module.modules()):
                 metric.reset()
             is_tracked = history is not None and not trainer.hooks.isdisjoint(_END_HOOKS)
             with nullcontext() if history is None else continuing(trainer, history):
-                logged = _run_epoch(trainer, batches, on_batch, checks_training=is_tracked)
+                return _run_epoch(trainer, batches, on_batch, checks_training=is_tracked)
+    except Exception as error:  # the user's code can raise anything
+        if is_request(error) or isinstance(error, BosphorusError):
+            raise
+        raise DataError(
+            f'{place_of(error)}The validation loop fails: {described_error(error)} It gets the '
+            'same kind of batches as `training_step`.'
+        ) from error
     finally:
         trainer.on_log = None
         module.eval()  # a hook's choice of mode ends with the epoch
-    if errors:
-        warn_about_hook(
-            f'`validation_step` gives no metrics, because it fails: {described_error(errors[0])} '
-            'Let it accept the same batches as `training_step`.'
-        )
-        return None
-    return logged
 
 
 @contextmanager
@@ -172,9 +169,9 @@ def _run_epoch(
             value.reset()
     # The last hooks may undo what the first ones did, such as swapping in averaged weights.
     if checks_training and _training_state(trainer, probe) not in (initial, before):
-        warn_about_hook(
-            'A hook at the end of validation changes the training, but it runs on a separate copy '
-            'of the module, so the change is lost. Make it in `on_train_epoch_end`.'
+        raise DataError(
+            'torch: A hook at the end of validation changes the training, but it runs on a copy of '
+            'the module, so the change would be lost. Make it in `on_train_epoch_end`.'
         )
     return results
 

@@ -10,14 +10,12 @@ from importlib import import_module
 from inspect import signature, unwrap
 from math import ceil
 from types import CodeType, SimpleNamespace
-from typing import Any
+from typing import Any, NoReturn
 
 from bosphorus.simulator.diagnostics.errors import DataError
 from bosphorus.simulator.diagnostics.notices import warn
-from bosphorus.simulator.diagnostics.tracebacks import described_error
 from bosphorus.simulator.learning.torch_backend.optimizers.schedulers import Configuration
 from bosphorus.simulator.learning.torch_backend.rounds import Plan
-from bosphorus.simulator.signatures.guard import is_request
 
 PACKAGES = ('lightning', 'pytorch_lightning')
 
@@ -36,6 +34,12 @@ _CALLED = (
     *('on_validation_start', 'on_validation_epoch_start', 'on_validation_batch_start'),
     *('validation_step', 'on_validation_batch_end', 'on_validation_epoch_end', 'on_validation_end'),
 )
+_REPLACED = (
+    *('prepare_data', 'train_dataloader', 'val_dataloader'),
+    *('on_save_checkpoint', 'on_load_checkpoint'),
+)
+"""The hooks for what the scenario provides in their place: the data and the saved model."""
+
 _ATTRIBUTE = '_bosphorus_trainer'  # a copy of a module drops Lightning's own attribute
 
 
@@ -118,14 +122,12 @@ class Trainer:
                 if hasattr(callback, name):
                     getattr(callback, name)(self, module, *arguments)
             return getattr(module, name)(*arguments)
-        except Exception as error:  # it may need more of the real `Trainer`
-            if is_request(error):
-                raise
-            warn_about_hook(
-                f'`{name}` of `{type(module).__name__}` stops early: {described_error(error)} Let '
-                'it use only the progress and the optimizers of `self.trainer`.'
-            )
-        return None
+        except AttributeError as error:
+            if error.obj is self:
+                error.add_note(
+                    f'`{name}` can use only the progress and the optimizers of `self.trainer`.'
+                )
+            raise
 
     def leave_hooks_to_step(self, executed: Collection[CodeType]) -> None:
         """Stop calling the hooks that a user's step has *executed* itself."""
@@ -199,6 +201,10 @@ class Trainer:
         self.lightning_module.lr_scheduler_step(scheduler, None)
         self.current_epoch, self.global_step = counters
 
+    def all_gather(self, data: Any, *_: Any, **__: Any) -> Any:
+        """Replace the module's method. A single copy evaluates all test samples."""
+        return data if self.world_size == 1 or self.validating else _refuse_gather()
+
     def log(self, name: str, value: Any, *_: Any, **options: Any) -> None:
         """Replace the module's method."""
         if self.on_log is not None:
@@ -227,11 +233,13 @@ def has_validation_step(module: Any) -> bool:
 def attach_trainer(module: Any, plan: Plan, *, has_step: bool) -> bool:
     """Prepare the Lightning modules in *module*, and return whether a hook has changed it."""
     for part in filter(_base_of, module.modules()):
-        vars(part).update(log=_discard, all_gather=_all_gather)
+        vars(part).update(log=_discard, all_gather=_keep if plan.workers == 1 else _refuse_gather)
     if not has_step or _base_of(module) is None or trainer_of(module):
         return False
     trainer = vars(module)[_ATTRIBUTE] = Trainer(module, plan)
-    vars(module).update(log=trainer.log, training_step=trainer.training_step)
+    vars(module).update(
+        log=trainer.log, training_step=trainer.training_step, all_gather=trainer.all_gather
+    )
     reattach_trainer(module)
     trainer.callbacks = [item for item in _callbacks(module) if not _needs_real_trainer(item)]
     trainer.hooks.update(*map(overridden_hooks, trainer.callbacks))
@@ -261,19 +269,28 @@ def overridden_hooks(value: Any) -> set[str]:
     }
 
 
-def warn_of_skipped_hooks(module: Any, step_error: str) -> None:
-    """Name the overridden hooks that the run does not call, and why the step failed, if it did."""
+def check_hooks(module: Any) -> None:
+    """Reject the overridden hooks that the run would not call, unless the user replaces them."""
+    replaced = {*_REPLACED}
     if trainer := trainer_of(module):
         skipped = trainer.hooks.difference(_CALLED)
         skipped |= {type(item).__name__ for item in filter(_needs_real_trainer, _callbacks(module))}
         advice = 'Remove that code, or move it to a hook of the training or validation loop.'
     else:
         skipped = overridden_hooks(module)
+        replaced |= {'training_step', 'validation_step'}  # by the loss
         advice = 'Pass the module without a loss, and let `training_step` return the loss.'
-        advice += step_error and f' It fails with {step_error}'
+
+    def listed(names: set[str]) -> str:
+        return ', '.join(f'`{name}`' for name in sorted(names)) + f' of `{type(module).__name__}`'
+
+    if skipped - replaced:
+        raise DataError(f'torch: The run cannot call {listed(skipped - replaced)}. {advice}')
     if skipped:
-        names = ', '.join(f'`{name}`' for name in sorted(skipped))
-        warn_about_hook(f'The run does not call {names} of `{type(module).__name__}`. {advice}')
+        warn_about_hook(
+            f"The scenario's data, loss and stored model replace {listed(skipped)}. Check that "
+            'they include what this code does, and remove it.'
+        )
 
 
 def warn_about_hook(message: str) -> None:
@@ -301,11 +318,14 @@ def _discard(*_: Any, **__: Any) -> None:
     pass
 
 
-def _all_gather(data: Any, *_: Any, **__: Any) -> Any:
-    """Return *data*, as Lightning does on a single device."""
-    warn_about_hook(
-        "`self.all_gather` returns only the worker's own tensors, because a step cannot "
-        'communicate. To compute the loss on the global batch, use one worker with that batch '
-        'size. To train on local batches, remove the call.'
-    )
+def _keep(data: Any, *_: Any, **__: Any) -> Any:
+    """Return *data*, as Lightning's `all_gather` does on a single device."""
     return data
+
+
+def _refuse_gather(*_: Any, **__: Any) -> NoReturn:
+    raise DataError(
+        "torch: `self.all_gather` would return only the worker's own tensors, because a step "
+        'cannot communicate. To compute the loss on the global batch, use one worker with that '
+        'batch size. To train on local batches, remove the call.'
+    )

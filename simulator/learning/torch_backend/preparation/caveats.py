@@ -1,4 +1,4 @@
-"""Warn about the parts of a user's module or loss that do not train as in a plain loop."""
+"""Reject a module that would not train as it is written, and warn of what its user may miss."""
 
 from __future__ import annotations
 
@@ -6,6 +6,7 @@ from collections.abc import Iterator
 from pathlib import Path
 from typing import Any
 
+from bosphorus.simulator.diagnostics.errors import DataError
 from bosphorus.simulator.diagnostics.notices import warn
 from bosphorus.simulator.learning.task import NONE
 from bosphorus.simulator.learning.torch_backend.objective import Objective
@@ -15,25 +16,37 @@ from bosphorus.simulator.learning.torch_backend.preparation.step_padding import 
 from bosphorus.simulator.learning.torch_backend.preparation.template import Template
 
 
-def warn_of_limits(
+def check_limits(
     template: Template, objective: Objective, behavior: Behavior, calls: Calls
 ) -> None:
-    """Issue one warning per limit that applies to the module."""
-    for message in _messages(template, objective, behavior):
+    """Issue one warning per limit that applies to the module.
+
+    Raises
+    ------
+    DataError
+        If the run would ignore a parameter of the loss, or the exchange in a `SyncBatchNorm`.
+    """
+    if names := behavior.outside_parameters:
+        raise DataError(
+            f'torch: The parameter `{names[0]}` of the loss would not be trained, because it is '
+            f'not a parameter of `{type(template.module).__name__}`. Make its owner a submodule, '
+            'or call `requires_grad_(False)` on it.'
+        )
+    for message in _messages(template, objective):
         warn_about_model(message)
     if template.inputs.data.plan.workers == 1:
         return
-    calls.warn_of_communication()
     if name := _synchronized_norm(template):
-        warn_about_model(
-            f'The `SyncBatchNorm` layer `{name}` normalizes the batch of each worker separately, '
-            'because a step cannot communicate. To normalize the global batch, use one worker with '
-            'that batch size. Otherwise, use `BatchNorm` or `GroupNorm`.'
+        raise DataError(
+            f'torch: The `SyncBatchNorm` layer `{name}` would normalize the batch of each worker '
+            'separately, because a step cannot communicate. To normalize the global batch, use one '
+            'worker with that batch size. Otherwise, use `BatchNorm` or `GroupNorm`.'
         )
+    calls.warn_of_communication()
 
 
-def warn_of_shared_memory(original: Any) -> None:
-    """Warn if the user's module ties two parameters through `data`, which copying undoes."""
+def reject_shared_memory(original: Any) -> None:
+    """Reject a module that ties two parameters through `data`, which copying undoes."""
     import torch
 
     names: dict[int, str] = {}
@@ -41,12 +54,11 @@ def warn_of_shared_memory(original: Any) -> None:
         is_trained = type(parameter) is torch.nn.Parameter and parameter.requires_grad
         address = parameter.data_ptr() if is_trained else 0  # 0 also for an empty tensor
         if address and names.setdefault(address, name) != name:
-            warn_about_model(
-                f'The parameters `{names[address]}` and `{name}` share their memory, but the run '
-                'trains them separately. To tie them, use one `Parameter` in both places. '
-                'Otherwise, call `clone()` on the values.'
+            raise DataError(
+                f'torch: The parameters `{names[address]}` and `{name}` share their memory, but '
+                'the run would train them separately. To tie them, use one `Parameter` in both '
+                'places. Otherwise, call `clone()` on the values.'
             )
-            return
 
 
 def warn_about_model(message: str) -> None:
@@ -64,14 +76,8 @@ def _synchronized_norm(template: Template) -> str:
     return ''
 
 
-def _messages(template: Template, objective: Objective, behavior: Behavior) -> Iterator[str]:
+def _messages(template: Template, objective: Objective) -> Iterator[str]:
     root = type(template.module).__name__
-    if template.lost_hooks:
-        yield (
-            f'The gradient hook on `{template.lost_hooks[0]}` does not run, because the run trains '
-            f'a copy of `{root}`. Pass a function that constructs a new module and registers the '
-            'hook, and let its loss read no global module.'
-        )
     if name := _pretrained_without_dropout(template):
         yield (
             f'The pretrained model `{name}` trains in evaluation mode, without dropout, as '
@@ -106,11 +112,6 @@ def _messages(template: Template, objective: Objective, behavior: Behavior) -> I
         yield (
             'The loss sums over the batch, so the reported losses depend on the batch sizes of '
             'training and evaluation. Return the mean.'
-        )
-    if names := behavior.outside_parameters:
-        yield (
-            f'The parameter `{names[0]}` of the loss is not trained, because it is not a parameter '
-            f'of `{root}`. Make its owner a submodule, or call `requires_grad_(False)` on it.'
         )
 
 

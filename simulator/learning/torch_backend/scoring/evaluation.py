@@ -12,6 +12,7 @@ from typing import Any
 
 import numpy as np
 
+from bosphorus.simulator.diagnostics.errors import DataError
 from bosphorus.simulator.diagnostics.notices import collect_warnings, warn
 from bosphorus.simulator.learning.data.dataset import Samples
 from bosphorus.simulator.learning.models.predictions import Pairs, join_pairs
@@ -116,10 +117,14 @@ class Evaluator:
     def _try_validation(self, module: Any) -> None:
         """Find out whether the validation loop logs a loss and an accuracy."""
         batches = self._inputs.sized_batches(self._inputs.trial(), self._inputs.size, to_tensor)
-        with collect_warnings(propagate=False), warnings.catch_warnings(action='ignore'):
+        with (
+            suppress(DataError),  # the run reports it, if the test set fails too
+            collect_warnings(propagate=False),
+            warnings.catch_warnings(action='ignore'),
+        ):
             validation = Validation(module, batches, self.forward, None)
-        self.is_mean |= validation.loss is not None
-        self.has_accuracy |= not math.isnan(validation.accuracy())
+            self.is_mean |= validation.loss is not None
+            self.has_accuracy |= not math.isnan(validation.accuracy())
 
     def _try_forward(self, module: Any) -> None:
         with suppress(Exception):  # a `LightningModule` needs no `forward`

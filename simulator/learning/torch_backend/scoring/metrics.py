@@ -148,7 +148,7 @@ class Metrics:
         self, module: Any, batches: Iterable[tuple[Any, int]], history: History | None
     ) -> dict[str, float]:
         """Return the metrics that the `validation_step` of a `LightningModule` logs."""
-        logged = validate(module.trainer, batches, history=history) or {}
+        logged = validate(module.trainer, batches, history=history)
         values = {}
         for key, (value, is_cost) in logged.items():
             name = member_name('', key)

@@ -51,11 +51,6 @@ class Validation:
         self._calls = LayerCalls()
         with self._calls.recording(module):
             logged = validate(module.trainer, batches, self._score_batch)
-        if logged is None:  # it has failed, perhaps after some batches
-            logged = {}
-            self._scores.clear()
-            if pairs:
-                pairs.clear()
         self._logged = {name: value for name, (value, _) in logged.items()}
         self.loss = self._find(_LOSS)
         hits, entropies, counts = zip(*self._scores or [(0, 0.0, 0)], strict=True)

@@ -134,7 +134,7 @@ class ModuleCopy:
             saved = Saved(**state.saved)
             self.replica.objects.restore(saved)
             for value in saved.uncopied_objects():
-                self._warn_of_other_copy(value)
+                self._reject_other_copy(value)
         for parameter, flag in zip(self._parameters, state.requires_grad, strict=True):
             parameter.requires_grad = flag
         if self.trainer:  # the state may be that of a shorter run
@@ -219,16 +219,16 @@ class ModuleCopy:
         state = self.session and self.session.state()
         return state if state and not all(map(np.array_equal, state, self._offered)) else None
 
-    def _warn_of_other_copy(self, value: Any) -> None:
-        """Warn if a loaded object holds a parameter of the copy that has created it."""
+    def _reject_other_copy(self, value: Any) -> None:
+        """Reject a loaded object that holds a parameter of the copy that has created it."""
         own = self.replica.objects.owned | {*map(id, self._parameters)}
         parts = reachable(value() if isinstance(value, weakref.ref) else value, own)
         tensors = (part for part in parts if issubclass(type(part), type(self.replica.vector)))
         if any(ROLE in vars(tensor) and id(tensor) not in own for tensor in tensors):
-            warn_about_model(
-                f'Training stores a `{type(value).__name__}` object that refers to the module but '
-                'cannot be pickled, so evaluation or another worker reads the wrong copy through '
-                'it. Use a method or a lambda instead.'
+            raise DataError(
+                f'torch: Training stores a `{type(value).__name__}` object that refers to the '
+                'module but cannot be pickled, so evaluation or another worker would read the '
+                'wrong copy through it. Use a method or a lambda instead.'
             )
 
     def _flags(self) -> list[bool]:

@@ -8,6 +8,7 @@ from typing import Any
 
 import numpy as np
 
+from bosphorus.simulator.diagnostics.errors import DataError
 from bosphorus.simulator.diagnostics.notices import warn
 from bosphorus.simulator.learning.arrays import Floats
 from bosphorus.simulator.learning.torch_backend.preparation.caveats import warn_about_model
@@ -38,13 +39,14 @@ class Invariants:
         self._steps += 1
 
     def finish(self, is_rate_zero: Counter[bool], has_gradient: Counter[bool]) -> None:
-        """Warn of what has gone wrong in the whole run, given two counts of its steps."""
+        """Report what has gone wrong in the whole run, given two counts of its steps."""
         self._check_shared_variables()
         current = _fingerprints(self._original)
         if names := [name for name in current if current[name] != self._fingerprints.get(name)]:
-            warn_about_model(
-                f'Your code has reached `{names[0]}` of the original module through a closure or '
-                'a global variable, but the run trains copies. Use the `module` argument or `self`.'
+            raise DataError(
+                f'torch: Your code has reached `{names[0]}` of the original module through a '
+                'closure or a global variable, but the run trains copies. Use the `module` '
+                'argument or `self`.'
             )
         if has_gradient[False] and not has_gradient[True]:
             warn_about_model(

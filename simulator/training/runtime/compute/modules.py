@@ -7,10 +7,11 @@ so snapshots, restarted rounds and resumed runs treat it like any other value.
 from __future__ import annotations
 
 import operator
-from collections.abc import Iterator, Sequence
+from collections.abc import Sequence
 from dataclasses import dataclass, replace
 from typing import TYPE_CHECKING, Any
 
+from bosphorus.simulator.diagnostics.errors import DataError
 from bosphorus.simulator.diagnostics.notices import warn
 from bosphorus.simulator.learning import Optimizer
 from bosphorus.simulator.learning.gradients.requests import Turn
@@ -162,25 +163,25 @@ class NodeModules(Monitor):
     def _choose(self, vectors: dict[NodeState, Vector]) -> int:
         """Return the index of the first node, unless a server has changed tensors of its own."""
         states: dict[NodeState, Any] = {node: vector.value for node, vector in vectors.items()}
-        for message in self._lost_changes(states):
-            warn(f'model: {message}', kind='assumption_violated')
+        self._check_lost_changes(states)
         has_tensors = [node.keeps_model and bool(state.checksums) for node, state in states.items()]
         return has_tensors.index(max(has_tensors))
 
-    def _lost_changes(self, states: dict[NodeState, Any]) -> Iterator[str]:
+    def _check_lost_changes(self, states: dict[NodeState, Any]) -> None:
         first, *others = (state.checksums.items() for state in states.values())
         if names := [name for checksums in others for name, _ in first ^ checksums]:
-            yield (
-                f'Training changes `{min(names)}` differently on different nodes, but the run does '
-                "not exchange it, so one node's value is scored and exported. To exchange it, make "
-                'it a buffer that every training pass updates.'
+            warn(
+                f'model: Training changes `{min(names)}` differently on different nodes, but the '
+                "run does not exchange it, so one node's value is scored and exported. To exchange "
+                'it, make it a buffer that every training pass updates.',
+                kind='assumption_violated',
             )
         senders = [state for node, state in states.items() if node not in self._appliers]
         if any(state.written is not None or state.has_edited_optimizer for state in senders):
-            yield (
-                f'A step changes the weights or the optimizer of `{self._model.root}`, but workers '
-                'send only gradients, so the change is lost. Set `local_steps` to 2 or more, or '
-                'use an algorithm that exchanges models, such as `fedavg`.'
+            raise DataError(
+                f'torch: A step changes the weights or the optimizer of `{self._model.root}`, but '
+                'workers send only gradients, so the change would be lost. Set `local_steps` to 2 '
+                'or more, or use an algorithm that exchanges models, such as `fedavg`.'
             )
 
     def _scored_state(self) -> Any:
@@ -195,8 +196,7 @@ class NodeModules(Monitor):
         self.recounts.finish(lambda: self._scored and self._scored.value, self._board.rounds)
         hooks = self._model.workers.step_hooks
         if hooks and self._scored and not (self._appliers or self._has_local_steps):
-            warn(
-                f'model: The run does not call {", ".join(f"`{name}`" for name in hooks)}, because '
-                'no node applies a whole gradient. Set `shards: 1`, or take local steps.',
-                kind='assumption_violated',
+            raise DataError(
+                f'torch: The run cannot call {", ".join(f"`{name}`" for name in hooks)}, because '
+                'no node applies a whole gradient. Set `shards: 1`, or take local steps.'
             )
