@@ -2,7 +2,7 @@
 
 import pytest
 
-from bosphorus import Trainable
+from bosphorus import BosphorusError, Trainable
 from bosphorus.simulator.learning.torch_backend.scoring import metrics
 
 torch = pytest.importorskip('torch', reason='for `make test-torch`')
@@ -33,10 +33,6 @@ CASES = {  # the options that warn, and the changes that follow the advice
         {'optimizer': optimizers.with_generator},
         {'optimizer': optimizers.with_hooked_scheduler},
     ),
-    "without the optimizer's `eval()`": (
-        {'optimizer': optimizers.ScheduleFree, **with_local_steps('parameter_server')},
-        with_local_steps('fedavg'),
-    ),
 }
 
 
@@ -48,3 +44,12 @@ def test_following_the_advice_removes_the_warning(warned, monkeypatch, phrase):
     options, advice = CASES[phrase]
     assert any(phrase in message for message in warned(model, 'parameter_server', **options))
     assert not warned(model, 'parameter_server', **options | advice)
+
+
+def test_an_optimizer_whose_eval_cannot_be_called_is_rejected_and_the_advice_works(warned):
+    model, optimizer = torch.nn.Linear(4, 3), optimizers.ScheduleFree
+    with pytest.raises(BosphorusError, match="without the optimizer's `eval"):
+        warned(
+            model, 'parameter_server', optimizer=optimizer, **with_local_steps('parameter_server')
+        )
+    assert not warned(model, 'fedavg', optimizer=optimizer, **with_local_steps('fedavg'))

@@ -151,14 +151,14 @@ def test_a_run_leaves_the_instance_and_the_generator_unchanged(run):
     assert torch.get_rng_state().equal(generator)
 
 
-def test_a_step_that_reaches_the_instance_late_is_reported(warned):
+def test_a_step_that_reaches_the_instance_late_is_rejected(warned):
     original = nn.Linear(4, 3)
 
     def reaching(module, batch):
         return step(original if bosphorus.current_round() == 3 else module, batch)
 
-    messages = warned(Trainable(original, step=reaching))
-    assert any('`weight` of the original module' in message for message in messages)
+    with pytest.raises(BosphorusError, match='`weight` of the original module'):
+        warned(Trainable(original, step=reaching))
 
 
 def test_a_layer_that_is_unfrozen_late_stops_the_run_and_the_advice_works(run):
@@ -258,11 +258,11 @@ def test_a_module_may_accept_only_the_batch_sizes_of_the_run(run, accepts, has_s
     )
 
 
-def test_a_step_with_a_parameter_outside_the_module_is_reported(warned):
+def test_a_step_with_a_parameter_outside_the_module_is_rejected(warned):
     scale = nn.Parameter(torch.ones(()))
     model = Trainable(nn.Linear(4, 3), step=lambda module, batch: scale * step(module, batch))
-    [message] = warned(model)
-    assert 'The parameter `scale` of the loss is not trained' in message
+    with pytest.raises(BosphorusError, match='`scale` of the loss would not be trained'):
+        warned(model)
     scale.requires_grad_(False)
     assert not warned(model)
 
@@ -283,22 +283,18 @@ def clamping_late(module, batch):
 @pytest.mark.parametrize(
     ('training', 'function'), [('parameter_server', clamping), ('all_reduce', clamping_late)]
 )
-def test_weights_that_a_step_changes_are_reported_if_workers_send_gradients(
+def test_a_step_that_changes_weights_is_rejected_if_workers_send_gradients(
     warned, training, function
 ):
-    [message] = warned(Trainable(nn.Linear(4, 3), step=function), training)
-    assert 'the change is lost' in message
+    with pytest.raises(BosphorusError, match='the change would be lost'):
+        warned(Trainable(nn.Linear(4, 3), step=function), training)
 
 
-def test_an_embedding_with_max_norm_is_reported_for_many_workers(warned):
+def test_an_embedding_with_max_norm_is_rejected_for_many_workers(run):
     tokens = torch.randint(3, (8, 2))
-    [message] = warned(
-        nn.Embedding(3, 3, max_norm=0.5),
-        'parameter_server',
-        samples=TensorDataset(tokens, tokens),
-        clients=6,
-    )
-    assert 'the change is lost' in message
+    module, samples = nn.Embedding(3, 3, max_norm=0.5), TensorDataset(tokens, tokens)
+    with pytest.raises(BosphorusError, match='the change would be lost'):
+        run(module, samples, 'parameter_server', clients=6)
 
 
 @pytest.mark.filterwarnings('error::bosphorus.BosphorusWarning')
@@ -310,10 +306,10 @@ def test_local_steps_keep_the_weights_that_a_step_changes(run):
     assert_trained_like(results, plain_loop(module, lambda own: clamping(own, samples.tensors)))
 
 
-def test_sync_batch_norm_is_reported_for_several_workers(warned):
+def test_sync_batch_norm_is_rejected_for_several_workers(warned):
     module = nn.Sequential(nn.SyncBatchNorm(4), nn.Linear(4, 3))
-    [message] = warned(module)
-    assert 'The `SyncBatchNorm` layer `0`' in message
+    with pytest.raises(BosphorusError, match='The `SyncBatchNorm` layer `0`'):
+        warned(module)
     assert not warned(module, clients=1)
 
 

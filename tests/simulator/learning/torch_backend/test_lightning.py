@@ -236,13 +236,7 @@ USES = {
     'differs from the accuracy': {
         'validation_step': lambda self, batch, _: self.log('val_acc', self(batch[0]).std())
     },
-    '`self.all_gather`': {'on_before_backward': lambda self, loss: self.all_gather(loss)},
-    'not call `on_train_end`': {'on_train_end': lambda self: None},
-    'not call `training_step`': {'training_step': lambda self, batch, _: batch['image']},
-    '`on_train_start` of `Custom` stops': {'on_train_start': lambda self: self.trainer.datamodule},
-    '`validation_step` gives no metrics': {'validation_step': lambda self, batch, _: batch[2]},
-    'the change is lost': {'on_validation_epoch_end': lambda self: setattr(self, 'factor', 2)},
-    'keeps gradients': {'optimizer_zero_grad': lambda *_: None},
+    'replace `train_dataloader`': {'train_dataloader': lambda self: DataLoader(TRAIN)},
 }
 
 
@@ -251,6 +245,55 @@ def test_a_missing_feature_of_the_trainer_is_reported(run, modules, expected):
     with pytest.warns(bosphorus.BosphorusWarning, match=expected):
         results = run(type('Custom', (modules.Classifier,), USES[expected])(), rounds=2)
     assert 0 <= total(results, 'test_accuracy') <= 1
+
+
+def misspelled(self, *_):
+    return self.class_weight
+
+
+def misspelled_late(self, batch, _):
+    loss = torch.nn.functional.cross_entropy(self(batch[0]), batch[1])
+    return loss * self.class_weight if self.global_step else loss
+
+
+IGNORED = {  # the methods of a module, and the error
+    'step': ({'training_step': misspelled}, 'class_weight'),
+    'later step': ({'training_step': misspelled_late}, 'class_weight'),
+    'hook': ({'on_train_batch_end': misspelled}, 'class_weight'),
+    'setup': ({'setup': misspelled}, 'class_weight'),
+    'validation': ({'validation_step': misspelled}, 'validation loop fails.*class_weight'),
+    'trainer': ({'on_train_start': lambda self: self.trainer.datamodule}, 'only the progress'),
+    'gather': ({'on_before_backward': lambda self, loss: self.all_gather(loss)}, 'all_gather'),
+    'end': ({'on_train_end': lambda self: None}, 'cannot call `on_train_end`'),
+    'skip': ({'on_train_batch_start': lambda *_: -1}, 'cannot end the training'),
+    'lost': ({'on_validation_epoch_end': lambda self: setattr(self, 'factor', 2)}, 'would be lost'),
+    'zero': ({'optimizer_zero_grad': lambda *_: None}, 'keeps gradients'),
+    'manual': ({'automatic_optimization': False}, 'manual optimization'),
+}
+
+
+@pytest.mark.parametrize('name', IGNORED)
+def test_code_that_fails_or_would_be_ignored_stops_the_run(run, modules, name):
+    methods, expected = IGNORED[name]
+    with pytest.raises(bosphorus.BosphorusError, match=f'(?s){expected}'):
+        run(type('Custom', (modules.Classifier,), methods)(), rounds=2)
+
+
+def test_a_single_worker_and_the_validation_may_gather(run, modules, samples):
+    class Gathering(modules.Classifier):
+        def validation_step(self, batch, _):
+            self.log('count', float(len(self.all_gather(batch[1]))))
+
+    assert total(run(Gathering(), rounds=1, eval_batch_size=len(samples)), 'count') == len(samples)
+
+    class GatheringInTraining(modules.Classifier):
+        def training_step(self, batch, batch_idx):
+            return self.all_gather(super().training_step(batch, batch_idx))
+
+    module, alone = GatheringInTraining(), {'cluster': {'topology': {'star': {'workers': 1}}}}
+    results = run(module, more=alone, data=(TRAIN, samples))
+    fit(module, samples)
+    assert_trained_like(results, module)
 
 
 def test_a_signal_handler_can_end_a_run_during_validation(run, modules):

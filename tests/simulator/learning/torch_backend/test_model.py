@@ -8,6 +8,7 @@ import pytest
 from click.testing import CliRunner
 
 from bosphorus.simulator.cli import main
+from bosphorus.simulator.diagnostics.errors import DataError
 from bosphorus.simulator.diagnostics.notices import collect_warnings
 from bosphorus.simulator.host.devices import device_type
 from bosphorus.simulator.learning import Learning, Task
@@ -297,12 +298,11 @@ def test_a_running_mean_is_exchanged_if_its_first_inputs_are_zero():
     np.testing.assert_allclose(result.statistics[0], expected, rtol=1e-4)
 
 
-def test_parameters_that_share_only_their_memory_get_a_warning():
+def test_parameters_that_share_only_their_memory_are_rejected():
     module = nn.Sequential(nn.Flatten(), nn.Linear(64, 64), nn.Linear(64, 64), nn.Linear(64, 10))
     module[2].weight.data = module[1].weight.data.t()
-    with collect_warnings() as messages:
+    with pytest.raises(DataError, match=r'`1\.weight` and `2\.weight` share their memory'):
         build_plugin_model(lambda: module, TASK)
-    assert '`1.weight` and `2.weight` share their memory' in messages[0]
     module[2].weight = module[1].weight
     with collect_warnings() as messages:
         build_plugin_model(lambda: module, TASK)

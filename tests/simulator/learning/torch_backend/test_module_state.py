@@ -7,7 +7,7 @@ import numpy as np
 import pytest
 
 import bosphorus
-from bosphorus.simulator.diagnostics.errors import BosphorusError
+from bosphorus.simulator.diagnostics.errors import BosphorusError, DataError
 from bosphorus.simulator.diagnostics.notices import collect_warnings
 from bosphorus.simulator.learning import Task
 from bosphorus.simulator.learning.models.layout import normalization_layers
@@ -134,13 +134,13 @@ def test_an_instance_whose_loss_cannot_follow_its_copy_is_rejected():
         warnings_of((GLOBAL_MODULE, Loss()))
 
 
-def test_a_loss_with_trainable_parameters_is_reported():
+def test_a_loss_with_trainable_parameters_is_rejected():
     class Weighted(nn.Linear):
         def forward(self, outputs, targets):
             return functional.cross_entropy(super().forward(outputs), targets)
 
-    [message] = warnings_of((nn.Linear(4, 3), Weighted(3, 3)))
-    assert 'The parameter `weight` of the loss is not trained' in message
+    with pytest.raises(DataError, match='`weight` of the loss would not be trained'):
+        warnings_of((nn.Linear(4, 3), Weighted(3, 3)))
     assert not warnings_of((nn.Linear(4, 3), nn.CrossEntropyLoss(torch.ones(3))))
 
 

@@ -183,14 +183,14 @@ def test_a_late_hook_writes_to_the_user_s_own_logs(run, monkeypatch):
 
 
 @pytest.mark.parametrize('hold', [weakref.ref, lambda layer: (layer for _ in range(9))])
-def test_a_late_object_that_cannot_follow_its_module_is_reported(run, hold):
+def test_a_late_object_that_cannot_follow_its_module_is_rejected(run, hold):
     class Holding(stateful.Base):
         def features(self, inputs):
             if self.training and self.steps == 10:
                 self.held = [hold(self.body)]
             return self.body(inputs)
 
-    with pytest.warns(bosphorus.BosphorusWarning, match='reads the wrong copy'):
+    with pytest.raises(bosphorus.BosphorusError, match='read the wrong copy'):
         run(Holding(), rounds=11)
 
 

@@ -9,7 +9,7 @@ import numpy as np
 import pytest
 
 import bosphorus
-from bosphorus.simulator.diagnostics.errors import BosphorusError
+from bosphorus.simulator.diagnostics.errors import BosphorusError, DataError
 from bosphorus.simulator.diagnostics.notices import collect_warnings
 from bosphorus.simulator.learning import Task
 from bosphorus.simulator.learning.torch_backend.detection import optimizer_for
@@ -151,11 +151,11 @@ def test_a_gradient_hook_that_reads_its_module_needs_a_factory(is_lazy):
         return with_clipping_hook(nn.LazyLinear(4) if is_lazy else None)
 
     instance, task = build(), Task((4,), 3)
-    with collect_warnings() as messages:
+    with pytest.raises(DataError, match=r'hook on `1\.weight` would not run'):
         build_plugin_model(lambda: instance, task)
+    with collect_warnings() as messages:
         model = build_plugin_model(build, task)
-    [message] = messages
-    assert 'hook on `1.weight` does not run' in message
+    assert not messages
     parameters = model.init(np.random.default_rng(0))[None]
     inputs, labels = np.full((1, 3, 4), 1e4, np.float32), np.arange(3)[None]
     gradients = model.losses_and_gradients(parameters, inputs, labels).gradients

@@ -7,7 +7,6 @@ import bosphorus
 from bosphorus.simulator.cli import main
 from bosphorus.simulator.learning.gradients.fresh_batches import FreshBatches
 from bosphorus.simulator.learning.task import Task
-from bosphorus.simulator.learning.torch_backend.model import TorchModel
 from bosphorus.simulator.registry import MODELS, SCHEDULES
 from tests.simulator.learning.data.standard_files import CIFAR10, COLOR, LABELS, write
 
@@ -214,28 +213,6 @@ def pooled(x):
 
 
 SHAPE = (-1, 3, 32, 32)
-CHANNELS_FIRST = [
-    lambda x: F.conv2d(x.view(SHAPE), torch.ones(2, 3, 3, 3)),
-    lambda x: pooled((2 * x - 1).flatten(1).reshape(SHAPE)),
-    lambda x: pooled(normalized(x.view(SHAPE))),
-    lambda x: x.view(-1, 3, 1024).mean(1),
-]
-CHANNELS_LAST = [
-    lambda x: x.view(-1, 3072),
-    lambda x: x.view(SHAPE) / 2,
-    lambda x: x.view(SHAPE).clamp(0.2, 0.8).tanh(),
-    lambda x: pooled(x.permute(0, 3, 1, 2).reshape(SHAPE)),
-    lambda x: pooled(x.view(-1, 32, 32, 3).transpose(1, 3)),
-]
-
-
-def test_a_module_gets_the_layout_that_it_reshapes_to():
-    stored = PIXELS.movedim(1, 3).contiguous()
-    for read in CHANNELS_FIRST + CHANNELS_LAST:
-        model = TorchModel(lambda read=read: Reads(read), Task((32, 32, 3), 3))
-        expected = Reads(read)(PIXELS if read in CHANNELS_FIRST else stored).detach()
-        [outputs] = model.outputs(np.ones((1, 1), 'f4'), stored.numpy()[None])
-        np.testing.assert_allclose(outputs, expected, atol=1e-5)
 
 
 @pytest.mark.parametrize('training', ['ddp', {'fedavg': {'local_steps': 2}}], ids=str)
@@ -269,5 +246,4 @@ def test_an_array_is_transposed_only_if_its_layout_is_stated(tmp_path):
 
     expected = pytest.approx(F.cross_entropy(9 * Reads(pooled)(PIXELS), TARGETS).item(), rel=1e-5)
     assert loss(PIXELS.movedim(1, 3), layout='channels_last') == expected
-    with pytest.warns(bosphorus.BosphorusWarning, match='set `layout: channels_last`'):
-        assert loss(PIXELS.reshape(-1, 32, 32, 3)) == expected  # the module's view restores them
+    assert loss(PIXELS.reshape(-1, 32, 32, 3)) == expected  # the module's view restores them
