@@ -405,11 +405,6 @@ changed(
     {'training.fedavg.privacy.delta': 0.03},
 )
 changed(
-    'no_client_tests',
-    {'training': 'fedavg', 'learning.partition': {'feature_skew': {'noise': 0.1}}},
-    {'learning.client_test_fraction': 0.2},
-)
-changed(
     'approximate_costs',
     {'learning.simulate_as': {'parameters': '1M'}},
     {'learning.simulate_as': {'parameters': '1M', 'flops': '1 Mflop'}},
@@ -517,6 +512,18 @@ TABLE = f'x,y,label\n{ROWS}'
 table('skipped_input', f'My measurements\n{TABLE}', TABLE)
 table('missing_values', f'{TABLE},1,a\n', f'{TABLE}1,1,a\n')
 table('similar_names', TABLE + '1,1,A\n' * 9, TABLE + '1,1,a\n' * 9)
+
+
+@case('no_client_tests')
+def pooled_test_file(followed):
+    sites = [f'site{number}.csv' for number in range(4)]
+    for number, name in enumerate([*sites, 'pooled.csv']):
+        Path(name).write_text(f'{TABLE}{number},1,a\n')
+    learning = {
+        'learning.data': {'csv': {'path': sites, 'test_path': 'pooled.csv', 'target': 'label'}},
+        'learning.partition': {'column': {'name': 'file'}},
+    }
+    run(fedavg() | learning | {'learning.client_test_fraction': 0.2 if followed else 0})
 
 
 @case('assumed_format')

@@ -301,3 +301,18 @@ def test_check_names_the_path_of_each_module_without_a_warning(tmp_path):
         'off: Net trains in PyTorch, because `learning.backend` is `torch`',
     ]
     assert 'warning' not in output
+
+
+@pytest.mark.parametrize('layout', ['channels_first', 'channels_last'])
+def test_a_chain_that_flattens_color_images_reads_them_as_pytorchs_loop_does(tmp_path, layout):
+    torch.manual_seed(0)
+    module = nn.Sequential(nn.Flatten(), nn.Linear(60, 8), nn.Tanh(), nn.Linear(8, 10))
+
+    def outcome(**learning):
+        content = scenario(tmp_path, module, (3, 4, 5), **learning)
+        content['learning']['data']['npz']['layout'] = layout
+        return train(tmp_path, content)
+
+    twin, loop = outcome(), outcome(backend='torch')
+    assert (twin.used_loop, loop.used_loop) == (False, True)
+    assert_same_outcome(twin, loop)

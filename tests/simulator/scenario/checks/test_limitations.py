@@ -64,7 +64,6 @@ SIZE = {'parameters': '25M', 'flops': '4 Gflop'}
 NORMALIZED = {'mlp': {'hidden': [8], 'batch_norm': True}}
 WIDE = {'mlp': {'hidden': [256, 256]}}
 RANK_4 = server(compression=[{'powersgd': {'rank': 4}}])
-SKEW = {'feature_skew': {'noise': 0.5}}
 
 CASES = {
     'size without flops': (
@@ -129,12 +128,6 @@ CASES = {
         '10,000 local steps',
     ),
     'more receivers than neighbors': (epidemic(3), epidemic(2), 'limit_reached', '6 of 6 peers'),
-    'feature skew without client tests': (
-        scenario('fedavg', partition=SKEW),
-        scenario('fedavg', partition=SKEW, client_test_fraction=0.2),
-        'no_client_tests',
-        'feature skew',
-    ),
     'resilience on non-IID data': (
         resilience({'shards': {'per_worker': 2}}),
         resilience('shared'),

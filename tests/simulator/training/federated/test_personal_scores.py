@@ -47,8 +47,9 @@ def test_personal_models_need_test_splits_if_the_inputs_may_differ(run, training
 
 
 def test_with_test_splits_a_rotation_does_not_change_the_score_of_training_alone(run):
+    alone = {'local': {'local_steps': 20}}
     upright, rotated = (
-        run('local', partition, client_test_fraction=0.2, model='linear')['client_accuracy']
+        run(alone, partition, client_test_fraction=0.2, model='linear')['client_accuracy']
         for partition in ('iid', ROTATED)
     )
     assert upright > 0.8
