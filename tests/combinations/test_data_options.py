@@ -33,7 +33,7 @@ class Client:
 def client_datasets():
     targets = Problem().targets
     clients = [Client(*pair, mirrors=True) for pair in zip(SIZES.tolist(), targets, strict=True)]
-    return clients, Client(2, targets.mean(axis=0), mirrors=False)
+    return clients, [Client(2, target, mirrors=False) for target in targets]
 
 
 class DatasetLab(Lab):
@@ -55,7 +55,6 @@ class DatasetLab(Lab):
 
 
 @pytest.mark.slow
-@pytest.mark.filterwarnings('ignore:The personal models were evaluated')
 @pytest.mark.parametrize('name', SUBJECTS)
 def test_transformed_client_datasets_reach_the_promised_optimum(name, tmp_path):
     subject, lab = Lab(tmp_path).calibrated(SUBJECTS[name]), DatasetLab(tmp_path)

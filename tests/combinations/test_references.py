@@ -67,7 +67,7 @@ def test_ditto_trains_personal_models_beside_fedavg():
     for _ in range(ROUNDS):
         personal = [local_sgd(i, personal[i], proximal(300, model)) for i in range(WORKERS)]
         model = average(local_sgd(i, model) for i in range(WORKERS))
-    losses = [SHARES @ ((INPUTS @ own - TARGETS) ** 2).sum(axis=1) / 2 for own in personal]
+    losses = [((INPUTS @ own - TARGETS)[i] ** 2).sum() / 2 for i, own in enumerate(personal)]
     outcome = simulate('ditto', regularization=300)
     assert_ends_at(outcome, model)
     assert outcome.summary['test_loss'] == pytest.approx(np.mean(losses), rel=1e-4)

@@ -42,5 +42,5 @@ def test_fedproto_matches_its_loop(tmp_path, attack):
         run.count_tasks(costs)
         prototypes |= run.average_by_key(updates)
 
-    run.assert_test_loss(nets[client] for client in run.honest)
+    run.assert_personal_loss(nets[client] for client in run.honest)
     run.assert_costs()

@@ -49,6 +49,6 @@ def test_fedsam_matches_its_loop(tmp_path, attack, swa_start):
 
     scored = torch.stack(history[(swa_start or ROUNDS) - 1 :]).mean(0)
     run.assert_weights(scored)
-    run.assert_test_loss([loops.loaded(template, scored)])
+    run.assert_test_loss(loops.loaded(template, scored))
     run.assert_costs()
     assert run.summary['samples'] == ROUNDS * COHORT['clients_per_round'] * STEPS * BATCH

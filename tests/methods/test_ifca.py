@@ -35,5 +35,5 @@ def test_ifca_matches_its_loop(tmp_path, attack):
     clusters = [best_cluster(client) for client in run.honest]
     assert len(set(clusters)) == CLUSTERS
     run.assert_weights(models[0])
-    run.assert_test_loss(loops.loaded(template, models[j]) for j in clusters)
+    run.assert_personal_loss(loops.loaded(template, models[j]) for j in clusters)
     run.assert_costs()

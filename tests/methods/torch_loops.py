@@ -64,6 +64,7 @@ def _make_data():
         'targets': labels,
         'test_inputs': sample(test_labels),
         'test_targets': test_labels,
+        'test_site': np.arange(40) // CLASSES % len(WORKERS),
     }
 
 
@@ -279,10 +280,16 @@ class Run:
         assert error < TOLERANCE, f'The model is at a relative distance of {error:.1e}.'
         assert (self.start - expected).norm() > 1000 * TOLERANCE * expected.norm()
 
-    def assert_test_loss(self, nets):
-        """Assert the mean test loss over the clients' models."""
-        expected = np.mean([loss_on(net, TEST_SET).item() for net in nets])
-        assert_allclose(self.summary['test_loss'], expected, rtol=TOLERANCE)
+    def assert_test_loss(self, net):
+        assert_allclose(self.summary['test_loss'], loss_on(net, TEST_SET).item(), rtol=TOLERANCE)
+
+    def assert_personal_loss(self, nets):
+        """Assert the mean loss of the honest clients' models, each on its own test samples."""
+        losses = [
+            loss_on(net, [part[DATA['test_site'] == client] for part in TEST_SET]).item()
+            for client, net in zip(self.honest, nets, strict=True)
+        ]
+        assert_allclose(self.summary['test_loss'], np.mean(losses), rtol=TOLERANCE)
 
     def assert_costs(self, time_tolerance=1e-6):
         assert_equal(self.summary['bytes'], self.bytes)

@@ -167,7 +167,7 @@ def test_a_file_without_stored_runs_names_the_difference(text, reason):
 
 def test_an_input_file_must_be_unchanged_or_absent():
     data = Path('data.csv')
-    data.write_text('x,y\n' + ''.join(f'{row},{row % 2}\n' for row in range(50)))
+    data.write_text('x,y\n' + ''.join(f'{row / 3},{row % 2}\n' for row in range(50)))
     stored = run(SINGLE.replace('digits', '{csv: {path: data.csv, target: y}}')).folders
     data.write_text(data.read_text() + '7,0\n')
     with pytest.raises(bosphorus.BosphorusError, match='the content of an input file'):

@@ -120,6 +120,7 @@ class Problem:
         np.savez(
             path,
             site=sites,
+            test_site=sites,  # for personal models
             inputs=inputs,
             targets=targets,
             test_inputs=inputs,

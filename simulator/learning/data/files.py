@@ -192,7 +192,8 @@ def npz(
 
     Bytes are scaled to [0, 1]. Integer arrays in which each target is the next input are token ids,
     unless `kind` is set or a built-in model needs features. Other arrays with one value per sample
-    become columns that the ``column`` partition can use.
+    become columns that the ``column`` partition can use. An array such as ``test_site`` continues
+    the column ``site`` for the test samples, so that each client is tested on its own.
 
     Parameters
     ----------
@@ -249,6 +250,10 @@ def npz(
         data = dataset_from_arrays(
             path, arrays, digest(raw), columns, kind, standardize=standardize, test_split=has_test
         )
+    if len(arrays) == 4:
+        tested = (key for key in columns if stored.shapes.get(f'test_{key}') == arrays[2].shape[:1])
+        data = data._replace(test_columns={key: stored[f'test_{key}'] for key in tested})
+        names += [f'test_{key}' for key in data.test_columns]
     if unused := ', '.join(sorted(stored.keys() - columns.keys() - {*names})):
         data = data._replace(notes=(*data.notes, f'The following arrays are not used: {unused}.'))
         warn(f'{data.name}: The following arrays are not used: {unused}.', kind='skipped_input')

@@ -281,7 +281,8 @@ def test_code_that_fails_or_would_be_ignored_stops_the_run(run, modules, name):
 
 def test_a_single_worker_and_the_validation_may_gather(run, modules, samples):
     class Gathering(modules.Classifier):
-        def validation_step(self, batch, _):
+        def validation_step(self, batch, batch_idx):
+            super().validation_step(batch, batch_idx)
             self.log('count', float(len(self.all_gather(batch[1]))))
 
     assert total(run(Gathering(), rounds=1, eval_batch_size=len(samples)), 'count') == len(samples)

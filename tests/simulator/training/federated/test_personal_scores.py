@@ -66,6 +66,16 @@ def test_sites_of_a_regression_need_test_splits_too(run, tmp_path):
         run('local', {'column': {'name': 'site'}}, data=data)
 
 
+def test_an_archive_can_name_the_sites_of_its_test_samples(run, tmp_path):
+    site, test_site = np.arange(40) % 2, np.array([1, 1, 0])
+    arrays = {'site': site, 'inputs': np.ones((40, 1)), 'targets': site, 'test_site': test_site}
+    np.savez(tmp_path / 'a.npz', test_inputs=np.ones((3, 1)), test_targets=test_site, **arrays)
+    data = {'npz': {'path': str(tmp_path / 'a.npz')}}
+    summary = run('local', {'column': {'name': 'site'}}, data=data, model='linear')
+    assert (summary['test_accuracy'], summary['client_accuracy_source']) == (1, 'client_tests')
+    assert 'skipped_input' not in summary.get('warning_kinds', [])
+
+
 def test_a_program_that_declares_no_personal_models_is_stopped(run):
     @bosphorus.plugin.algorithm
     def alone(node):
