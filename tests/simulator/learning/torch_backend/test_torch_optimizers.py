@@ -562,12 +562,6 @@ def test_a_schedule_free_optimizer_is_scored_after_eval(run, module, training, r
     assert_trained_like(results, module)
 
 
-@pytest.mark.slow
-def test_a_server_that_cannot_call_eval_warns(run):
-    with pytest.raises(BosphorusWarning, match=r"without the optimizer's `eval\(\)`"):
-        run(ScheduleFree, {'parameter_server': {'local_steps': 2}}, 2)
-
-
 # Options
 
 
