@@ -18,7 +18,7 @@ def has_former_layout(scenario: Mapping[str, Any], arrays: Mapping[str, Any]) ->
         return False
     [(name, options)] = data.items() if isinstance(data, Mapping) else [(data, {})]
     shapes = (text.rpartition(' ')[2].split('x') for text in arrays['layout'].tolist())
-    first = next((shape for shape in shapes if len(shape) > 1), [])
+    first: list[str] = next((shape for shape in shapes if len(shape) > 1), [])
     if len(first) != 2:
         return False
     columns = int(first[1])
