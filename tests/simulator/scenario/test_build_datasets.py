@@ -102,7 +102,7 @@ def test_the_cache_of_the_hugging_face_library_does_not_hide_an_edit(file, tmp_p
     named = path if path.suffix == '.csv' else tmp_path / 'hub'
     choice = DATA.choice('huggingface', path=str(named), target='y', kind='values')
     for value in (7.5, 8.5):
-        frame = pd.DataFrame({'x': np.arange(20.0), 'y': value})
+        frame = pd.DataFrame({'x': np.arange(20) / 3, 'y': value})
         (frame.to_csv if path.suffix == '.csv' else frame.to_parquet)(path, index=False)
         os.utime(path, (0, 0))
         assert set(load_dataset(choice, 0).train.targets.flat) == {value}
