@@ -136,7 +136,9 @@ def _strides(window: NDArray[Any], following: NDArray[Any]) -> list[int]:
 def _window(sample: Any) -> NDArray[Any]:
     """Return the tokens of a sample, including a last one that is only a target."""
     vectors = token_vectors(sample)
-    ids = [vector for vector in vectors if vector.max(initial=0) > 1] or vectors  # not a mask
+    ids = vectors
+    if len(vectors) != 2 or not np.array_equal(vectors[1][:-1], vectors[0][1:]):
+        ids = [vector for vector in vectors if vector.max(initial=0) > 1] or vectors  # not a mask
     if not ids:
         return np.zeros(0, int)
     shifted = [other for other in ids[1:] if np.array_equal(other[:-1], ids[0][1:])]

@@ -515,12 +515,13 @@ table('similar_names', TABLE + '1,1,A\n' * 9, TABLE + '1,1,a\n' * 9)
 
 
 @case('no_client_tests')
-def pooled_test_file(followed):
+def monthly_test_files(followed):
     sites = [f'site{number}.csv' for number in range(4)]
-    for number, name in enumerate([*sites, 'pooled.csv']):
+    months = ['may.csv', 'june.csv']
+    for number, name in enumerate(sites + months):
         Path(name).write_text(f'{TABLE}{number},1,a\n')
     learning = {
-        'learning.data': {'csv': {'path': sites, 'test_path': 'pooled.csv', 'target': 'label'}},
+        'learning.data': {'csv': {'path': sites, 'test_path': months, 'target': 'label'}},
         'learning.partition': {'column': {'name': 'file'}},
     }
     run(fedavg() | learning | {'learning.client_test_fraction': 0.2 if followed else 0})

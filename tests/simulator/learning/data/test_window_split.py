@@ -190,6 +190,11 @@ def test_short_windows_in_order_are_split(tokens, stride):
     assert UserDataset(windows)(None).overlap == 8 // stride
 
 
+def test_inputs_of_only_zeros_and_ones_are_not_taken_for_a_mask():
+    windows = Windows(uniform(4, 4000), 3000, lambda row: row, 2)
+    assert UserDataset(windows)(None).overlap == 2
+
+
 @pytest.mark.parametrize('by_client', [False, True])
 def test_the_test_splits_of_clients_share_no_token_with_training(by_client):
     value = [Numbered(2000, 1), Numbered(2000, 1, first=2100)] if by_client else Numbered(4000, 1)
