@@ -68,7 +68,9 @@ def may_be_id(name: str, values: NDArray[Any]) -> bool:
     if values.ndim != 1 or len(values) < _MIN_ID_ROWS:
         return False
     if values.dtype.kind not in 'iuf':
-        return len({*values[:1000].tolist()}) == len(values[:1000])
+        cells = values[:1000].tolist()
+        is_text = 2 * sum(' ' in str(cell) for cell in cells) > len(cells)  # it needs a tokenizer
+        return not is_text and len({*cells}) == len(cells)
     if (values[:100] % 1).any() or (values % 1).any():  # the first test is only faster
         return False
     steps = np.diff(values.astype(float))
