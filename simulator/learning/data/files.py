@@ -192,7 +192,8 @@ def npz(
 
     Bytes are scaled to [0, 1]. Integer arrays in which each target is the next input are token ids,
     unless `kind` is set or a built-in model needs features. Other arrays with one value per sample
-    become columns that the ``column`` partition can use.
+    become columns that the ``column`` partition can use. An array such as ``test_site`` continues
+    the column ``site`` for the test samples, so that each client is tested on its own.
 
     Parameters
     ----------
@@ -212,9 +213,9 @@ def npz(
         Whether targets are ``classes`` (in sorted order) or ``values``. By default, strings,
         integers and one-hot rows are classes.
     layout : str
-        How the file stores images. ``channels_first`` is PyTorch's (N, C, H, W); it is converted
-        to the ``channels_last`` (N, H, W, C) that built-in models expect. By default, arrays are
-        left as stored.
+        How the file stores images: ``channels_first`` is (N, C, H, W), and ``channels_last`` is
+        (N, H, W, C). A PyTorch module then gets the channels first, and a built-in model last. By
+        default, arrays are left as stored.
     standardize : bool
         Scale inputs (and regression targets) to mean 0 and standard deviation 1.
     test_split : bool
@@ -249,6 +250,10 @@ def npz(
         data = dataset_from_arrays(
             path, arrays, digest(raw), columns, kind, standardize=standardize, test_split=has_test
         )
+    if len(arrays) == 4:
+        tested = (key for key in columns if stored.shapes.get(f'test_{key}') == arrays[2].shape[:1])
+        data = data._replace(test_columns={key: stored[f'test_{key}'] for key in tested})
+        names += [f'test_{key}' for key in data.test_columns]
     if unused := ', '.join(sorted(stored.keys() - columns.keys() - {*names})):
         data = data._replace(notes=(*data.notes, f'The following arrays are not used: {unused}.'))
         warn(f'{data.name}: The following arrays are not used: {unused}.', kind='skipped_input')
@@ -318,7 +323,8 @@ def idx(
                 f'{path}: Expected one integer label per sample, found {array.dtype} values '
                 f'of shape {array.shape}.'
             )
-    return dataset_from_arrays(images, arrays, digest(*raw), kind='classes')
+    data = dataset_from_arrays(images, arrays, digest(*raw), kind='classes')
+    return data._replace(has_known_layout=len(data.task.inputs) == 2)  # gray, as in MNIST
 
 
 def archive(path: str, raw: bytes) -> dict[str, NDArray[Any]]:
