@@ -48,6 +48,7 @@ Feature: TypeAlias = Literal[
     'unread_training',
     'divergence',
     'departure',
+    'awaited_sends',
 ]
 
 _FEATURES: dict[Feature, frozenset[str]] = {

@@ -58,7 +58,7 @@ class Work:
             self.callbacks += (lambda _: callback(),)
 
     def cancel(self) -> None:
-        """Stop a `Node.gradient`, `Node.train` or `Node.call`, and free its device.
+        """Stop a `Node.gradient`, `Node.train`, `Node.call`, `Node.forward` or `Node.send`.
 
         Its result becomes None, and the state of the optimizer and the module is restored. Work
         that has ended is left as it is. To cancel when a message arrives, wait for both with
@@ -68,8 +68,9 @@ class Work:
             return
         if not hasattr(self, 'on_cancel'):
             raise AlgorithmError(
-                'work.cancel: Expected the work of `node.gradient`, `node.train` or `node.call`, '
-                f'found that of `node.{self.name}`. Let it end, and ignore its result.'
+                'work.cancel: Expected the work of `node.gradient`, `node.train`, `node.call`, '
+                f'`node.forward` or `node.send`, found that of `node.{self.name}`. Let it end, and '
+                'ignore its result.'
             )
         self.on_cancel(self)
 

@@ -8,6 +8,7 @@ from typing import Any
 from bosphorus.simulator.training.diagnoses.compressed_traffic import traffic_warnings
 from bosphorus.simulator.training.diagnoses.divergence import DivergenceTrace
 from bosphorus.simulator.training.diagnoses.losses import loss_warnings
+from bosphorus.simulator.training.diagnoses.message_backlog import MessageBacklog
 from bosphorus.simulator.training.diagnoses.participation import Participation
 from bosphorus.simulator.training.diagnoses.programs import (
     NO_ROUNDS,
@@ -36,11 +37,14 @@ class Diagnoses:
         self._slow_members = SlowMembers(runtime.settings, roster)
         if runtime.settings.timeout is not None:
             runtime.groups.on_full = self._slow_members.record
+        self._backlog = MessageBacklog(runtime)
         divergence = None
         if experiment.has_custom_programs:
             divergence = DivergenceTrace(experiment, runtime.usage)
             runtime.channel.on_send = divergence.record if divergence.is_tracing else None
-        runtime.board.hooks.add([self.participation, self._split_overlay, divergence])
+        runtime.board.hooks.add(
+            [self.participation, self._split_overlay, self._backlog, divergence]
+        )
         cluster.diagnoses.append(self._stall_report)
         cluster.causes.append(self._stall_causes)
 
@@ -57,6 +61,7 @@ class Diagnoses:
             *self._behavior_warnings(),
             *runtime.mix_monitor.warnings(),
             *self._split_overlay.warnings(),
+            *self._backlog.warnings(),
             *self._slow_members.warnings(has_expired=has_expired),
             *loss_warnings(runtime.losses, runtime.board, runtime.wire.inboxes),
             *ineffective_options(runtime.settings, runtime.usage, runtime.roster),

@@ -96,6 +96,8 @@ class Graph:
         Set if the vectors stay on a GPU.
     may_discard : bool
         False once the results of all training are known to be needed; see `discard`.
+    has_fragments : bool
+        Whether a program has selected entries with a mask.
     stages : Stages, optional
         None if the model is too small to need them.
     has_placeholders : bool
@@ -124,6 +126,7 @@ class Graph:
         if journal is not None:
             journal.values.memory = self.memory
         self.may_discard = True
+        self.has_fragments = False
         self.dimension = learning.model.dimension
         self.stages = Stages(self.dimension, journal) if self.dimension >= STAGED_FROM else None
         self._discarded: Vector | None = None  # stands for every discarded result

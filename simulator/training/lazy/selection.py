@@ -42,7 +42,8 @@ class Selection:
         All of its *count* entries are NaN if the rule reports no selection.
         """
         starts = aggregate.graph.aggregated_starts
-        starts.add(aggregate.start)
+        if len(starts) < 2:  # masks can change in every round
+            starts.add(aggregate.start)
         read = warning(partial(self._read_mask, count, is_per_slice=len(starts) > 1))
         # The operand only makes the graph evaluate the rule first.
         mask: Vector = aggregate.graph.derive(read, aggregate, length=count, pure=False)

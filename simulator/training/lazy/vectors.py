@@ -10,6 +10,8 @@ from __future__ import annotations
 import operator
 from collections.abc import Callable, Iterable, Iterator, Sequence
 from dataclasses import dataclass, replace
+from functools import cached_property
+from hashlib import sha256
 from math import isfinite
 from typing import Any, Protocol
 from weakref import ref
@@ -62,7 +64,7 @@ OPEN = 1  # not evaluated yet
 UNBOUND = 2  # a placeholder, such as a vector whose value the adversary has not decided yet
 FUSED = 3  # evaluated within a linear combination, without keeping its own value
 
-NOT_A_SLICE = -1  # the `start` of a vector that has a `Layout`
+NOT_A_SLICE = -1  # the `start` of data. That of a fragment is lower; see `Layout.start`.
 
 MIN_DECAYED_WEIGHT = 0.5  # a smaller factor is more likely a mixing weight than weight decay
 
@@ -166,11 +168,22 @@ class Layout:
     shape : tuple of int, optional
         For data: the shape of the tensor that a function has returned.
     indices : array of int, optional
-        For a masked vector: the position of each entry in the model.
+        For a *fragment*, which a mask has selected: the position of each entry in the model.
     """
 
     shape: tuple[int, ...] | None = None
     indices: Any = None
+
+    @cached_property
+    def start(self) -> int:
+        """The `Vector.start`. For a fragment, it is a hash of the positions.
+
+        Compressors, attacks and rules keep their state by the start and the length of a vector.
+        """
+        if self.shape:
+            return NOT_A_SLICE
+        digest = sha256(np.ascontiguousarray(self.indices, np.int64).data).digest()
+        return NOT_A_SLICE - 1 - int.from_bytes(digest[:7])
 
     def select(self, part: Any, length: int) -> Layout:
         """Return the layout of the *length* entries that a slice or an index array selects."""
@@ -178,9 +191,7 @@ class Layout:
 
     def matches(self, other: Layout | None) -> bool:
         """Return whether the entries of two vectors have the same meaning."""
-        if other is None or self.shape != other.shape:
-            return False
-        return self.indices is other.indices or np.array_equal(self.indices, other.indices)
+        return other is not None and (self.shape, self.start) == (other.shape, other.start)
 
 
 class LazyGraph(Protocol):
@@ -189,6 +200,7 @@ class LazyGraph(Protocol):
     journal: Journal | None
     memory: DeviceMemory | None
     may_discard: bool
+    has_fragments: bool
     misuse: Misuse
     dimension: int  # of the whole model
     statistics_places: list[tuple[slice, slice]]
@@ -236,7 +248,7 @@ class Vector(NotAnArray):
     weight: float = 0.0  # number of models summed in it
     is_gradient: bool = False
     common: bool = False  # whether all replicas hold it, so that derived vectors can be shared
-    start: int = 0  # offset in the model, for a slice
+    start: int = 0  # offset in the model, for a slice; otherwise `Layout.start`
     # computations that produced a gradient or model update
     contributions: Sequence[Contribution] | None = None
     statistics: Statistics | None = None  # if the model has running statistics
@@ -425,14 +437,11 @@ class Vector(NotAnArray):
         indices = self._indices_of(mask)
         length = len(indices)
         masked = self.graph.derive(operator.getitem, self, indices, like=self, length=length)
-        masked.start = NOT_A_SLICE
         masked.bytes = self._bytes_of_part(length)
         masked.statistics = self.statistics and _statistics_of_part(self.statistics, self)
         if self.layout is None:
-            masked.layout = Layout(indices=self.start + indices)
-        else:
-            masked.layout = self.layout.select(indices, length)
-        return masked
+            return laid_out(masked, Layout(indices=self.start + indices))
+        return laid_out(masked, self.layout.select(indices, length))
 
     def __getitem__(self, part: slice | NDArray[np.bool_]) -> Vector:
         if type(part) is not slice:
@@ -456,8 +465,7 @@ class Vector(NotAnArray):
         sliced.bytes = self._bytes_of_part(length)
         sliced.statistics = self.statistics and _statistics_of_part(self.statistics, self)
         if self.layout is not None:
-            sliced.layout = self.layout.select(bounds, length)
-            return sliced
+            return laid_out(sliced, self.layout.select(bounds, length))
         sliced.start = self.start + start
         sliced.whole = (self, bounds)
         return sliced
@@ -479,6 +487,32 @@ class Vector(NotAnArray):
 
     def __repr__(self) -> str:
         return f'<{self.kind} of {self.length} numbers in .value>'
+
+
+def laid_out(vector: Vector, layout: Layout) -> Vector:
+    """Give a new vector its *layout*, and return it."""
+    vector.layout = layout
+    vector.start = layout.start
+    vector.graph.has_fragments |= not layout.shape
+    return vector
+
+
+def matching_part(model: Vector | None, vector: Vector) -> Vector | None:
+    """Return the entries of *model* at the positions of a slice or a fragment.
+
+    Returns None if there is no model, or if the model lacks one of these positions.
+    """
+    if model is None or vector.start == NOT_A_SLICE:
+        return None
+    if (layout := vector.layout) is None:
+        offset = vector.start - model.start
+        is_within = 0 <= offset <= model.length - vector.length
+        return model[offset : offset + vector.length] if is_within else None
+    indices = layout.indices - model.start
+    if not ((indices >= 0) & (indices < model.length)).all():
+        return None
+    part = model.graph.derive(operator.getitem, model, indices, like=model, length=vector.length)
+    return laid_out(part, layout)
 
 
 def _statistics_of_part(statistics: Statistics, whole: Vector) -> Statistics:
@@ -603,7 +637,7 @@ def joined(parts: Sequence[Vector]) -> Vector:
     if parts[0].layout is not None:
         indices: list[Any] = [part.layout.indices if part.layout else None for part in parts]
         is_data = any(item is None for item in indices)
-        result.layout = Layout((length,)) if is_data else Layout(indices=np.concatenate(indices))
+        laid_out(result, Layout((length,)) if is_data else Layout(indices=np.concatenate(indices)))
     return result
 
 

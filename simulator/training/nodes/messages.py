@@ -3,9 +3,10 @@
 from __future__ import annotations
 
 from collections.abc import Callable, Iterable, Mapping, Sequence
-from typing import TYPE_CHECKING, Any, NoReturn, TypeAlias
+from typing import TYPE_CHECKING, Any, NoReturn, Protocol, TypeAlias
 
 from bosphorus.simulator.diagnostics.errors import AlgorithmError, did_you_mean
+from bosphorus.simulator.training.basics.work import Work
 from bosphorus.simulator.training.lazy.vectors import Contribution, Vector
 from bosphorus.simulator.training.nodes.state import NodeState
 
@@ -170,24 +171,61 @@ class Messages(list[Message]):
         self.round = round_
 
 
-class Sent(list[Any]):
-    """The return value of `Node.send`: a list with one arrival event per sent message."""
+class Departures(Protocol):
+    """The service that tells when messages leave their sender, and cancels them."""
 
-    __slots__ = ()
+    def have_left(self, sent: Sent) -> bool:
+        """Return whether no message of *sent* is still at its sender."""
+
+    def wait(self, sent: Sent) -> Work:
+        """Return the work that ends when `have_left` becomes true."""
+
+    def cancel(self, sent: Sent) -> None:
+        """Cancel the messages that have not left."""
+
+
+class Sent(list[Any]):
+    """The result of `Node.send`, which a program can yield and cancel like a `Work`.
+
+    It lists one arrival event per message. It is not a `Work` itself, because most sends are never
+    awaited, and must stay cheap.
+
+    Attributes
+    ----------
+    departures : Departures
+        Set before a program gets it.
+    """
+
+    __slots__ = ('departures',)
+    departures: Departures
 
     @property
     def done(self) -> bool:
+        """Whether every message has left the sender, or is lost or canceled."""
+        return self.departures.have_left(self)
+
+    def cancel(self) -> None:
+        """Cancel the messages that have not left the sender."""
+        self.departures.cancel(self)
+
+    @property
+    def has_arrived(self) -> bool:
         """Whether every message has either arrived or been lost."""
         for event in self:  # noqa: SIM110 - a generator costs more than the usual single check
             if event.callbacks is not None:
                 return False
         return True
 
-    def then(self, callback: Callable[[], None]) -> None:
+    def after_arrival(self, callback: Callable[[], None]) -> None:
         """Call *callback* once all messages have arrived or been lost."""
-        if self.done:
+        if self.has_arrived:
             callback()
             return
         for event in self:
             if event.callbacks is not None:
-                event.callbacks += (lambda _: callback() if self.done else None,)
+                event.callbacks += (lambda _: callback() if self.has_arrived else None,)
+
+
+def as_work(operation: Any) -> Any:
+    """Return the `Work` that waits for the result of `Node.send`, and anything else unchanged."""
+    return operation.departures.wait(operation) if type(operation) is Sent else operation

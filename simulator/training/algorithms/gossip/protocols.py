@@ -20,7 +20,7 @@ from bosphorus.simulator.registry import ProtocolProperties
 from bosphorus.simulator.signatures.properties import Aspect
 from bosphorus.simulator.training.algorithms.gossip.run_options import check_run_options
 from bosphorus.simulator.training.algorithms.gossip.shares import ShareInbox
-from bosphorus.simulator.training.algorithms.gossip.uploads import UploadHistory, warn_of_backlog
+from bosphorus.simulator.training.algorithms.gossip.uploads import UploadHistory
 from bosphorus.simulator.training.algorithms.gossip.waiting import (
     collect_models,
     spare_senders,
@@ -363,7 +363,7 @@ def push_sum(
         trained = yield node.train(start)
         node.apply(trained - start)
         total = total + (node.model - start)
-        in_transit = staleness > 1 and sent is not None and not sent.done
+        in_transit = staleness > 1 and sent is not None and not sent.has_arrived
         if in_transit:  # splitting again would shrink w geometrically
             node.send(node.neighbors, share=None, weight=0.0)
         else:
@@ -534,7 +534,6 @@ def random_walk_protocol(how: str, summary: str, **properties: Any) -> Callable[
         partners=lambda *_, **__: 1,
         spectral_gap=no_spectral_gap,
         without=without,
-        diagnose=warn_of_backlog,
         departures=departures,
         **properties,
     )

@@ -80,10 +80,13 @@ class Overbooking(Monitor):
         if error.fraction <= MAX_GAIN:
             return
         source, target = cluster.network.source[error.link], cluster.network.target[error.link]
+        cause = f'`messaging: {cluster.link_settings.messaging}`'
+        if cluster.link_settings.messaging == 'lockstep':  # no collective is transmitted first
+            cause = 'a program that waits for its sends'
         warn(
             f'Flows from near and far senders competed for the link from node {source} to node '
-            f'{target} at the wrong times, because `messaging: {cluster.link_settings.messaging}` '
-            'starts each flow before its latency. The time of this run can be off by '
+            f'{target} at the wrong times, because {cause} starts each flow before its latency. '
+            'The time of this run can be off by '
             f'{100 * error.fraction:.0f} %. To time such fan-in, set '
             f'{cluster.link_settings.fifo_advice}.',
             kind='overbooked_link',

@@ -197,6 +197,13 @@ class TaskLog(Monitor):
                 record.bytes += envelope.size
                 record.transfers += (envelope.task,)
 
+    def record_canceled(self, envelope: Envelope, unsent: float) -> None:
+        """Take the *unsent* bytes of a canceled message off its task, if it belongs to one."""
+        info = envelope.payload.runtime_info
+        task = info.get('task') or info.get('completes')
+        if task is not None and task.record:
+            task.record.bytes -= unsent
+
     def finish(self) -> dict[str, Any]:
         """Settle the remaining outcomes, write the table, and return the keys of the summary."""
         if not self.records and not self.declares_late:

@@ -16,13 +16,13 @@ class Directions:
     """
 
     def __init__(self) -> None:
-        self._descends: dict[Hashable, bool] = {}
+        self.descends: dict[Hashable, bool] = {}
 
     def record(self, name: Hashable, vector: Vector) -> None:
         """Record the direction of a vector, if it is the first known one under *name*."""
-        if name not in self._descends and vector.kind == 'change' and abs(vector.steps) > ROUNDING:
-            self._descends[name] = vector.steps > 0
+        if name not in self.descends and vector.kind == 'change' and abs(vector.steps) > ROUNDING:
+            self.descends[name] = vector.steps > 0
 
     def negates(self, name: Hashable, vector: Vector) -> bool:
         """Return whether a vector must be negated to point like a gradient."""
-        return vector.kind == 'change' and self._descends.get(name, True)
+        return vector.kind == 'change' and self.descends.get(name, True)

@@ -50,6 +50,10 @@ class Observed:
         """The keys of all recorded vectors."""
         return self._seen.keys()
 
+    def stores(self) -> list[dict[Any, Any]]:
+        """Return the state that is kept per `Key`."""
+        return [self._seen, self._edges, self._current_edges, self._complete_round]
+
     def add(self, sender: int, round_: int, key: Key, vector: Vector) -> None:
         """Record a vector that a node has sent."""
         by_round = self._seen[key].setdefault(sender, {})

@@ -31,7 +31,6 @@ from __future__ import annotations
 from collections.abc import Callable, Iterable, Sequence
 from functools import partial
 from math import isclose
-from operator import getitem
 from typing import NamedTuple
 from weakref import WeakKeyDictionary
 
@@ -41,10 +40,9 @@ from bosphorus.simulator.diagnostics.notices import warn
 from bosphorus.simulator.learning.arrays import Floats
 from bosphorus.simulator.robust.attacks.conversion import CHANGES, Conversion, Frame
 from bosphorus.simulator.training.basics.adversary import Attackers
-from bosphorus.simulator.training.lazy.vectors import MIN_DECAYED_WEIGHT, Vector
+from bosphorus.simulator.training.lazy.vectors import MIN_DECAYED_WEIGHT, Vector, matching_part
 from bosphorus.simulator.training.nodes.state import NodeState
 from bosphorus.simulator.training.nodes.update_starts import UpdateStarts
-from bosphorus.simulator.training.runtime.combine.rule_inputs import matching_part
 
 NO_REFERENCE = (
     'The attack got whole models instead of updates, because the model from which their update '
@@ -113,13 +111,13 @@ class References:
         """Return the reference of an attacker's unattacked model, if it is known."""
         if not self.was_sent(model):
             return None
-        return _part_like(self._of_attackers[model] or model, model)
+        return matching_part(self._of_attackers[model] or model, model)
 
     def _of_receiver(self, peer: NodeState, received: Vector) -> Vector | None:
         """Return the reference of the model with which *peer* combines a *received* one."""
         sent = self._last_sent.get(peer.id) if peer.counts_rounds else None
         reference = sent or _before_update(peer, peer.model or peer.initial)
-        return reference and _part_like(reference, received)
+        return matching_part(reference, received)
 
     def conversion(
         self,
@@ -158,16 +156,6 @@ def _before_update(node: NodeState, model: Vector) -> Vector | None:
         return None
     start = node.update_starts.before(model, in_rounds=node.counts_rounds)
     return start or (node.initial if node.round == 1 or model is node.initial else None)
-
-
-def _part_like(reference: Vector, sent: Vector) -> Vector | None:
-    """Return the entries of *reference* that a slice or a mask has selected for *sent*."""
-    if sent.layout is None:
-        return matching_part(reference, sent)
-    if len(reference) != reference.graph.dimension:
-        return None
-    indices = sent.layout.indices
-    return reference.graph.derive(getitem, reference, indices, like=reference, length=len(sent))
 
 
 def _share(model: Vector, reference: Vector) -> float:

@@ -11,7 +11,7 @@ from bosphorus.simulator.learning.arrays import Floats
 from bosphorus.simulator.signatures import Choice
 from bosphorus.simulator.training.basics.adversary import Attackers
 from bosphorus.simulator.training.basics.journal.state import State
-from bosphorus.simulator.training.lazy.vectors import Vector
+from bosphorus.simulator.training.lazy.vectors import NOT_A_SLICE, Vector
 from bosphorus.simulator.training.nodes.messages import Message, message_payload
 from bosphorus.simulator.training.nodes.state import NodeState
 from bosphorus.simulator.training.runtime.attacks.observed import Key, Observed, Slot, Vectors
@@ -141,7 +141,7 @@ class Scenes:
                 Source(node.id, slot.round) if source.sender == node.id else source
                 for source in sources
             ]
-        vectors = observed.of(slot.key, sources, receivers)
+        vectors = self._fragments_in(messages, slot.key) | observed.of(slot.key, sources, receivers)
         # In an asynchronous program, a node may since have sent another vector of the same round.
         for source, message in zip(sources_of(messages), messages, strict=True):
             if source in vectors:
@@ -154,10 +154,13 @@ class Scenes:
         mix = self.mix
         if mix is None or mix.node is not slot.target or not mix.node.counts_rounds:
             return None
-        if len(mix.own) != slot.key[-1]:  # the attack covers the whole of a sliced model
+        is_other_fragment = mix.own.start != slot.key[-2] and slot.key[-2] < NOT_A_SLICE
+        # The attack on a slice covers the whole model.
+        if len(mix.own) != slot.key[-1] or is_other_fragment:
             return None
         receivers = frozenset([mix.node.id])
         models = self._observed.of(slot.key, sources_of(mix.messages), receivers)
+        models |= self._fragments_in(mix.messages, slot.key)
         models[Source(mix.node.id, mix.node.round)] = mix.own
         return Scene(*self._observed.split(dict(sorted(models.items()))), receivers, lambda: None)
 
@@ -194,6 +197,14 @@ class Scenes:
 
     def _honest_in_round(self, slot: Slot, receivers: frozenset[int] = frozenset()) -> Vectors:
         return self._observed.split(self._observed.in_round(slot, receivers))[1]
+
+    def _fragments_in(self, messages: Sequence[Message], key: Key) -> Vectors:
+        """Return the fragment *key* of each message. `Observed` may have forgotten its mask."""
+        if key[-2] >= NOT_A_SLICE:
+            return {}
+        fragments = (self._as_sent(message, key) for message in messages)
+        pairs = zip(sources_of(messages), fragments, strict=True)
+        return {source: fragment for source, fragment in pairs if fragment}
 
     def _as_sent(self, message: Message, key: Key) -> Vector | None:
         """Return the vector *key* of a message before attacks and compression, if it has one."""

@@ -110,7 +110,7 @@ class Rule:
         self.rng = rng
         self._rng_by_label: dict[Any, np.random.Generator] = {}
         # Each has the rule's 'state', its 'previous' result, and the latest 'inputs' for trials.
-        self._states = defaultdict[Key, State](State)
+        self.states = defaultdict[Key, State](State)
         # The latest `Vector.kind` of the inputs, by the kind of their messages and their name.
         self._input_kinds = defaultdict[str, dict[str, str]](dict)
         self.last_label: Any = None
@@ -167,7 +167,7 @@ class Rule:
             factors = None if weights is None else weights.tolist()
             result = Outcome(mean_over_senders(vectors, self._sparse_form, factors))
         else:
-            kept = self._states[key].value
+            kept = self.states[key].value
             state = kept.setdefault('state', {})
             previous = kept.get('previous')
             previous = previous if type(received) is DeviceRows else to_host(previous)
@@ -182,7 +182,7 @@ class Rule:
         """
         *vectors, model, server_update = operands
         key = inputs.key
-        kept = self._states[key].value
+        kept = self.states[key].value
         kept['inputs'] = model, server_update, inputs.are_models
         context = replace(
             inputs.context,
@@ -199,7 +199,7 @@ class Rule:
 
     def saved_states(self, key: Key) -> Sequence[State]:
         """Return the state of the aggregations under *key*, if a snapshot needs it."""
-        return () if is_stateless_builtin(self.choice) else (self._states[key],)
+        return () if is_stateless_builtin(self.choice) else (self.states[key],)
 
     def _outcome(self, vectors: Floats, context: Context, *, are_models: bool) -> Outcome:
         """Run the aggregation rule, and return the aggregate with the indices it selected.
@@ -222,7 +222,7 @@ class Rule:
         self, key: Key, senders: Sequence[int], received: Any, result: Outcome
     ) -> Floats:
         self.last_label = key[0]
-        self._states[key].value['previous'] = result.vector
+        self.states[key].value['previous'] = result.vector
         if self.quality is not None and self.is_model_beside_update(key[0]):
             self.quality.record(_part_of(key), senders, None, result.selected, aggregator=self)
             self.measured = None, result.selected
@@ -245,7 +245,7 @@ class Rule:
         model and the server's update are those of the previous aggregation. Before the first
         aggregation, rules that require them return the mean.
         """
-        kept = self._states[self.last_label, start].value
+        kept = self.states[self.last_label, start].value
         previous = to_host(kept.get('previous'))
         # Ignore the previous result if it was only a slice of the model.
         if previous is not None and len(previous) != vectors.shape[1]:

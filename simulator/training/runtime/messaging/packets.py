@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 from functools import partial
-from operator import getitem
 from typing import Any, NamedTuple
 
 import numpy as np
@@ -12,14 +11,20 @@ from bosphorus.simulator.compression import Compressor, Factors, Packet
 from bosphorus.simulator.compression.feedback import scale_residual
 from bosphorus.simulator.compression.masks import SharedMask
 from bosphorus.simulator.device_arrays import takes_device_arrays
-from bosphorus.simulator.diagnostics.notices import warn
 from bosphorus.simulator.training.basics.journal.journal import observe
 from bosphorus.simulator.training.basics.journal.marks import pure
+from bosphorus.simulator.training.basics.lagging import can_lag
 from bosphorus.simulator.training.basics.usage import Usage
 from bosphorus.simulator.training.experiment import Experiment
 from bosphorus.simulator.training.lazy.graph import Graph
 from bosphorus.simulator.training.lazy.training import EMPTY
-from bosphorus.simulator.training.lazy.vectors import DONE, UNBOUND, Vector
+from bosphorus.simulator.training.lazy.vectors import (
+    DONE,
+    NOT_A_SLICE,
+    UNBOUND,
+    Vector,
+    matching_part,
+)
 from bosphorus.simulator.training.nodes.state import NodeState
 from bosphorus.simulator.training.runtime.attacks.compression import saturate, warn_if_overflowed
 from bosphorus.simulator.training.runtime.messaging.compressions import (
@@ -33,8 +38,8 @@ from bosphorus.simulator.training.runtime.messaging.compressions import (
 class Place(NamedTuple):
     """A key that identifies an outgoing vector, used to look up its compressor state.
 
-    There is one state per message kind, vector name and slice. *target* is set if the sender crafts
-    a separate message for each receiver.
+    There is one state per message kind, vector name, and slice or fragment. *target* is set if the
+    sender crafts a separate message for each receiver.
     """
 
     kind: str
@@ -89,16 +94,7 @@ class PacketEncoder:
     ) -> tuple[Vector, float]:
         """Compress a vector, and return the decoded result and the packet size in bytes."""
         compressor = compression.compressor
-        has_new_mask = self._has_new_mask(node, place, vector)
-        if has_new_mask and compressor.promises.memory:
-            warn(
-                f'The mask of `{place.name}` changed between messages, so error feedback dropped '
-                'its residual. Send a dictionary with one key per mask, or remove the feedback.',
-                kind='lagging_copies',
-            )
-        if self._lost_public_copy(node, place, vector) or (
-            has_new_mask and self._compressions.sends_difference(node, vector)
-        ):
+        if self._lacks_public_copy(node, place, vector):
             return self._send_whole(node, place, vector)
         count, _ = node.outgoing.get(('sent', place), (0, 0.0))
         round_trip = partial(self._round_trip, node, place, compression, vector, mask_seed)
@@ -144,17 +140,6 @@ class PacketEncoder:
             rescaled = self._graph.derive(_rescaled, packed, ratio, like=packed, pure=False)
             node.outgoing['packed', place] = rescaled
 
-    def _has_new_mask(self, node: NodeState, place: Place, vector: Vector) -> bool:
-        """Return whether the previous vector in *place* held other parameters, and forget it."""
-        if vector.layout is None or vector.kind == 'data':
-            return False
-        previous = node.outgoing.get(('mask', place), vector.layout)
-        node.outgoing['mask', place] = vector.layout
-        if vector.layout.matches(previous):
-            return False
-        node.outgoing.pop(('packed', place), None)
-        return True
-
     def _record_packet(self, node: NodeState, place: Place, compressor: Compressor) -> float:
         """Record that *node* has compressed its next vector, and return the size in bytes."""
         count, total = node.outgoing.get(('sent', place), (0, 0.0))
@@ -171,21 +156,28 @@ class PacketEncoder:
         node.outgoing['sent', place] = count + 1, total + size
         return size
 
-    def _lost_public_copy(self, node: NodeState, place: Place, vector: Vector) -> bool:
-        """Return whether *vector* is unattacked, and the first model sent after a crash."""
-        is_first = bool(node.life) and ('sent', place) not in node.outgoing
-        return (
-            is_first
-            and not node.attacks('values')
-            and self._compressions.sends_difference(node, vector)
-        )
+    def _lacks_public_copy(self, node: NodeState, place: Place, vector: Vector) -> bool:
+        """Return whether the initial model is too old to be the receivers' copy of *vector*.
+
+        That is so for the first unattacked model after a crash, and for a new fragment later in
+        the run, unless the compressor loses next to nothing.
+        """
+        if ('sent', place) in node.outgoing or not self._compressions.sends_difference(
+            node, vector
+        ):
+            return False
+        if node.life and not node.attacks('values'):
+            return True
+        is_new_fragment = vector.layout is not None and node.round > 1
+        return is_new_fragment and can_lag(self._compressions.contractions[node.host])
 
     def _send_whole(self, node: NodeState, place: Place, model: Vector) -> tuple[Vector, float]:
         """Send a model uncompressed, and make it the public copy.
 
         A copy that started again from the initial model would drag the receivers back toward it.
         """
-        copy = self._graph.derive(np.copy, model, like=model)
+        make_copy = partial(self._graph.derive, np.copy, model, like=model)
+        copy = self._graph.later(make_copy, model) if model.status == UNBOUND else make_copy()
         size = self._experiment.wire_bytes(1) * model.length
         self.record_uncompressed(node, place, model, copy, size)
         return copy, size
@@ -217,7 +209,7 @@ class PacketEncoder:
         if self._compressions.sends_difference(node, vector):
             _, public_copy = node.outgoing.get(('known', place), (None, None))
             if public_copy is None:  # receivers have the common initial model, not the node's own
-                public_copy = self._initial_part(vector)
+                public_copy = matching_part(self._initial, vector)
             payload = vector - public_copy
         is_attack = node.byzantine is not None and bool(node.byzantine.on('values'))
         if is_attack:
@@ -233,18 +225,6 @@ class PacketEncoder:
         decoded = public_copy + decoded
         node.outgoing['known', place] = vector, decoded
         return decoded
-
-    def _initial_part(self, vector: Vector) -> Vector:
-        """Return the initial values of the parameters that a model, slice or selection holds."""
-        if vector.layout is None:
-            return self._initial[vector.start : vector.start + vector.length]
-        initial = self._initial
-        part = self._graph.derive(
-            getitem, initial, vector.layout.indices, like=initial, length=len(vector)
-        )
-        part.start = vector.start
-        part.layout = vector.layout
-        return part
 
     def _decoded(
         self,
@@ -266,10 +246,16 @@ class PacketEncoder:
         return self._graph.derive(_decoded, packed, like=payload)
 
     def _stream(self, node: NodeState, place: Place) -> np.random.Generator:
+        seeds = self._experiment.cluster.seeds
+        if place.start < NOT_A_SLICE:  # it expires with the fragment's other state
+            if ('generator', place) not in node.outgoing:
+                label = f'{node.host} {tuple(place)} from round {node.round}'
+                rng = seeds.stream('compression', sender=node.number, place=label)
+                node.outgoing['generator', place] = rng
+            return node.outgoing['generator', place]  # type: ignore[no-any-return]
         if place not in node.streams:
             number = len(node.streams)
             label = f'server {number}' if node.host == 'server' else str(number)
-            seeds = self._experiment.cluster.seeds
             node.streams[place] = seeds.stream('compression', sender=node.number, place=label)
         return node.streams[place]
 
@@ -282,7 +268,7 @@ def place_for_receiver(node: NodeState, common: Place, target: NodeState) -> Pla
     place = common._replace(target=target.id)
     state = node.outgoing
     if ('last', place) not in state:
-        for name in ('packed', 'known', 'sent', 'scale', 'mask'):
+        for name in ('packed', 'known', 'sent', 'scale'):
             if (name, common) in state:
                 state[name, place] = state[name, common]
         receiver = target.id, target.life

@@ -112,7 +112,7 @@ class Tasks:
         self, node: NodeState, to: Any, kind: str, content: Content, size: float | None
     ) -> Sent:
         """Send one task to each receiver."""
-        sent = Sent()
+        sent = self._sender.sent_together([])
         for target in as_ids(to):
             assignee = self._roster.nodes[target]
             notify = partial(self._notify, node, node.life, node.round, assignee, kind, content)
@@ -123,8 +123,8 @@ class Tasks:
             task = Task(self._open[assignee.id], notify, self.log, record)
             if self.is_online(assignee.id):
                 metadata = {'task': task}
-                sent += self._sender.send(
-                    node, target, kind, content, None, size, task.lose, metadata
+                sent.append(
+                    self._sender.send(node, target, kind, content, None, size, task.lose, metadata)
                 )
             else:
                 task.lose()
