@@ -31,6 +31,7 @@ _CLIENT_CALLS = frozenset(
 _EQUIVALENT = {
     'assign': 'send',
     'reply': 'send',
+    'forward': 'call',
     'full_gradient': 'gradient',
     'in_neighbors': 'neighbors',
     'in_neighbours': 'neighbors',

@@ -386,11 +386,18 @@ class Graph:
             like=before.estimate,
             pure=False,
         )
+        steps = len(contribution.batches)
+        return self.statistics_after(before, estimate, vector, contribution.worker, steps)
+
+    def statistics_after(
+        self, before: Statistics, estimate: Vector, vector: Vector, worker: int, steps: int
+    ) -> Statistics:
+        """Return the statistics of a *vector* that a worker has computed on *steps* batches."""
         estimate.origin = None
         mass = 1.0 if vector.is_gradient else before.mass
-        age = before.age + len(contribution.batches)
+        age = before.age + steps
         seen = before.seen.copy()
-        seen[min(contribution.worker, len(seen) - 1)] = vector.number  # servers share an entry
+        seen[min(worker, len(seen) - 1)] = vector.number  # servers share an entry
         effect = Effect.BATCH if vector.is_gradient else Effect.BLEND
         return Statistics(
             estimate,

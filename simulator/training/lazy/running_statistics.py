@@ -13,8 +13,8 @@ combinations of estimates, so a variance stays positive under any algorithm.
   result becomes `Node.model`. Otherwise it is a mix, as in EASGD or a moving average.
 * A sum carries the mean of its terms' estimates, weighted by their coefficients. A term that
   another one continues, such as a momentum or a control variate, is left out.
-* A slice that is put into a model brings the statistics of its own layers only, also if it mixes
-  several models. After a gradient step it brings those of all layers, which have seen the batch.
+* A slice that is put into a model brings the statistics of its own layers only. A gradient that is
+  applied in slices therefore counts its batch once per layer, also in a layer that they cut.
 
 One invariant keeps them from going back in time: statistics never count against others that
 *outdate* them, in a sum or in a model. A stale gradient is not outdated, because its batch is new:
@@ -93,8 +93,6 @@ class Statistics:
         The length of the longest chain of batches that they depend on.
     origin : Vector, optional
         After local steps or a gradient, the estimate from which they started.
-    is_sliced : bool
-        Whether they come only from slices of models and model updates, and from no gradient.
     seen : array
         For each worker, the number of its latest computation that they depend on: a vector clock.
         NaN makes them unrelated to all others.
@@ -128,13 +126,16 @@ class Statistics:
         For a sum of models, the term that outdates the rest. It remains in ``w + mean - own``.
     displaced : array of bool, optional
         For a model that no node holds yet, the workers whose batches gave way to an older update.
+    last_batch : array, optional
+        After a gradient step, the *seen* of that gradient.
+    other_layers : Statistics, optional
+        For a model with a slice from a gradient step, the statistics of that step in all layers.
     """
 
     estimate: Any
     mass: float = 1.0
     age: int = 0
     origin: Any = None
-    is_sliced: bool = False
     seen: NDArray[np.float64] = field(default_factory=lambda: np.full(1, np.nan), compare=False)
     effect: Effect = Effect.BLEND
     since: int = -1
@@ -150,6 +151,8 @@ class Statistics:
     newest: Statistics | None = None
     displaced: NDArray[np.bool_] | None = field(default=None, compare=False)
     mixed_gradient: Statistics | None = None
+    last_batch: NDArray[np.float64] | None = field(default=None, compare=False)
+    other_layers: Statistics | None = None
 
     def scaled(self, factor: float) -> Statistics:
         """Return the statistics of a vector after the vector is multiplied by *factor*.
@@ -290,11 +293,8 @@ def _combine(
             checked = partial(_combine_with_warning, places, function, len(estimates))
             function = warning(checked) if mark_of(function) else checked
         estimate = first.graph.derive(function, *estimates, *more, like=first, pure=False)
-    is_sliced = all(statistics.is_sliced for statistics in inputs)
     is_decayed = any(statistics.is_decayed for statistics in inputs)
-    return Statistics(
-        estimate, is_sliced=is_sliced, is_decayed=is_decayed, **_merge_clocks(*inputs)
-    )
+    return Statistics(estimate, is_decayed=is_decayed, **_merge_clocks(*inputs))
 
 
 def _combine_with_warning(
@@ -384,10 +384,19 @@ def merge_layers(own: Statistics, new: Statistics, is_replaced: NDArray[np.bool_
         is_taken[place] = replaced.all() or (is_newer and replaced.any())
     if new.estimate is own.estimate or not is_taken.any():
         return own
+    step = None if new.last_batch is None else new
     if is_taken.all():
         return Statistics(new.estimate, own.mass, origin=new.origin, **_merge_clocks(new))
     estimate = graph.derive(_select, new.estimate, own.estimate, is_taken, like=own.estimate)
-    return Statistics(estimate, own.mass, **_merge_clocks(own, new))
+    return Statistics(estimate, own.mass, other_layers=step, **_merge_clocks(own, new))
+
+
+def after_same_batch(model: Statistics, update: Statistics) -> Statistics | None:
+    """Return the result of a step with *update*, if an earlier slice of *model* has taken it."""
+    step = model.other_layers
+    if step is None or not np.array_equal(step.last_batch, update.seen):  # type: ignore[arg-type]
+        return None
+    return replace(step, mass=model.mass)
 
 
 def pool_layers(inputs: Sequence[Statistics], weights: Sequence[Floats], start: int) -> Statistics:
@@ -417,11 +426,13 @@ def _select(first: Floats, second: Floats, is_first: NDArray[np.bool_]) -> Float
 def update_statistics(model: Statistics, update: Statistics, *, is_gradient: bool) -> Statistics:
     """Return a model's running statistics after applying a gradient or model update."""
     momentum = model.estimate.graph.statistics_momentum
+    if repeated := after_same_batch(model, update):
+        return repeated
     update = _stale_batch(model, update) or update
     if new_mixed_gradient(model, update):
         model.estimate.graph.misuse.has_mixed_gradient = True
     if update.effect is Effect.BATCH or (is_gradient and update.effect is Effect.BLEND):
-        return _blend(model, update, momentum)
+        return replace(_blend(model, update, momentum), last_batch=update.seen)
     if not update.mass or model.outdates(update):
         return model
     moved = _apply_change(model, update, momentum)
@@ -473,7 +484,6 @@ def _blend(model: Statistics, update: Statistics, fraction: float) -> Statistics
         update.estimate,
         model.mass,
         origin=update.origin,
-        is_sliced=model.is_sliced and update.is_sliced,
         **_merge_clocks(model, update),
     )
 

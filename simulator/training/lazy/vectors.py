@@ -45,6 +45,7 @@ from bosphorus.simulator.training.lazy.origins import PUBLIC, Origin
 from bosphorus.simulator.training.lazy.running_statistics import (
     Effect,
     Statistics,
+    after_same_batch,
     combine_statistics,
     merge_layers,
     newer,
@@ -374,7 +375,7 @@ class Vector(NotAnArray):
         if isinstance(new, Vector) and has_first:
             result.steps = new.steps
         if self.statistics and isinstance(new, Vector) and new.statistics:
-            if new.statistics.is_sliced and new.is_model() and self.is_model() and not self.layout:
+            if new.is_model() and self.is_model() and not self.layout:
                 is_replaced = np.zeros(max(self.graph.dimension, self.start + self.length), bool)
                 is_replaced[self.start : self.start + self.length][part] = True
                 result.statistics = merge_layers(self.statistics, new.statistics, is_replaced)
@@ -438,7 +439,7 @@ class Vector(NotAnArray):
         length = len(indices)
         masked = self.graph.derive(operator.getitem, self, indices, like=self, length=length)
         masked.bytes = self._bytes_of_part(length)
-        masked.statistics = self.statistics and _statistics_of_part(self.statistics, self)
+        masked.statistics = self.statistics and _statistics_of_part(self.statistics)
         if self.layout is None:
             return laid_out(masked, Layout(indices=self.start + indices))
         return laid_out(masked, self.layout.select(indices, length))
@@ -463,7 +464,7 @@ class Vector(NotAnArray):
         )
         sliced.common = self.common
         sliced.bytes = self._bytes_of_part(length)
-        sliced.statistics = self.statistics and _statistics_of_part(self.statistics, self)
+        sliced.statistics = self.statistics and _statistics_of_part(self.statistics)
         if self.layout is not None:
             return laid_out(sliced, self.layout.select(bounds, length))
         sliced.start = self.start + start
@@ -515,8 +516,8 @@ def matching_part(model: Vector | None, vector: Vector) -> Vector | None:
     return laid_out(part, layout)
 
 
-def _statistics_of_part(statistics: Statistics, whole: Vector) -> Statistics:
-    return replace(statistics, is_sliced=not whole.is_gradient, sent_count=None)
+def _statistics_of_part(statistics: Statistics) -> Statistics:
+    return statistics if statistics.sent_count is None else replace(statistics, sent_count=None)
 
 
 def _carrying(vector: Vector, statistics: Statistics | None) -> Vector:
@@ -867,7 +868,7 @@ def _statistics_of_sum(left: Vector, right: Vector, function: Any) -> Statistics
         if left.is_model() != right.is_model():
             model, update = carried if left.is_model() else carried[::-1]
             if (update.effect is Effect.BATCH or update.batch) and model.includes(update):
-                return model
+                return after_same_batch(model, update) or model
         elif is_masked and function is operator.add and left.layout is None:
             return pool_layers(carried, (_entry_weights(left), _entry_weights(right)), left.start)
     return joint_statistics(left, right, function)

@@ -60,7 +60,7 @@ class NodeState:
     __slots__ = (
         *('id', 'device', 'number', 'host', 'role', 'clock', 'byzantine', 'calls'),
         *('data_owner', 'scored', 'round_end', 'update_starts'),
-        *('owns_model', 'is_relay', 'keeps_model', 'saves_model', 'returns'),
+        *('owns_model', 'is_relay', 'keeps_model', 'saves_model', 'returns', 'holds', 'is_holder'),
         *('initial', 'model', 'personal_model', 'memory', 'disk', 'outgoing', 'streams'),
         *('round', 'done', 'life', 'counts_rounds', 'members', 'excluded', 'last_group'),
         *('is_running', 'in_main', 'spins', 'unclaimed', 'uniform_draws'),
@@ -84,6 +84,8 @@ class NodeState:
         self.is_relay = False  # whether it is an intermediate server
         self.keeps_model = False  # whether it holds the model and is evaluated
         self.saves_model = False  # whether its model survives a crash
+        self.holds: tuple[str, ...] = ()  # its submodules, unless it has the whole model
+        self.is_holder = False  # whether they are a part of the evaluated model
         self.returns: Literal['copy', 'nothing'] = 'nothing'
 
         self.initial = model

@@ -39,6 +39,11 @@ from bosphorus.simulator.learning.optimizers.optimizer import (
 from bosphorus.simulator.learning.torch_backend.device import Tensor
 from bosphorus.simulator.learning.torch_backend.functions import standard_step
 from bosphorus.simulator.learning.torch_backend.functions.meter import Meter
+from bosphorus.simulator.learning.torch_backend.functions.passes import (
+    PassRequest,
+    rejecting_lost_statistics,
+    run_pass,
+)
 from bosphorus.simulator.learning.torch_backend.gpu_tasks import GpuTasks
 from bosphorus.simulator.learning.torch_backend.inputs import InputFormat, Step
 from bosphorus.simulator.learning.torch_backend.lightning.trainer import STEP_HOOKS, trainer_of
@@ -285,15 +290,30 @@ class Workers:
                 stack.callback(setattr, cudnn, 'enabled', cudnn.enabled)
                 cudnn.enabled = False
             arguments = self._arguments(stack, function, state)
-            module = self._scratch_module(stack, state, *model)
+            replica = self._scratch(stack, state, *model)
             stack.enter_context(seeded(function.seed if noise is None else seed_of(noise)))
             batch = None
             if samples is not None:
                 batch = self._inputs_of(function.function).batch(samples, self._device.tensor)
             masked = self._template.inputs.with_masks(function.function)
-            with meter.call() if meter else nullcontext():
-                result = masked(module, batch, **arguments)
-            return download(result, getattr(function.function, '__name__', 'the function'))
+            name = getattr(function.function, '__name__', 'the function')
+            with rejecting_lost_statistics(replica, name), meter.call() if meter else nullcontext():
+                result = masked(replica.module, batch, **arguments)
+            return download(result, name)
+
+    @DIVERGENCE
+    @reproducible_torch()
+    @_gpu_task
+    def run_pass(self, request: PassRequest, round_: int, meter: Meter) -> tuple[Any, ...]:
+        """Run one pass of a submodule, as `passes.run_pass` describes."""
+        objective = self._loop.objective
+        with in_round(round_), self.copies.borrow(('passes', request.name)) as copy:
+            return run_pass(copy, self._device, objective, request, meter, has_state=self.has_state)
+
+    @property
+    def inputs(self) -> InputFormat:
+        """How the module takes a batch."""
+        return self._template.inputs
 
     def _inputs_of(self, step: Any) -> InputFormat:
         inputs = self._template.inputs
@@ -308,7 +328,7 @@ class Workers:
         def convert(value: Any) -> Any:
             if isinstance(value, ModelSlot):
                 model = arrays[value.position : value.position + 2]
-                return self._scratch_module(stack, state, *model).requires_grad_(False)
+                return self._scratch(stack, state, *model).module.requires_grad_(False)
             if isinstance(value, TensorSlot):
                 value = arrays[value.position].reshape(value.shape)
             if not isinstance(value, np.ndarray | DeviceArray) or value.dtype.kind not in 'biuf':
@@ -317,16 +337,17 @@ class Workers:
 
         return {name: map_leaves(convert, value) for name, value in function.given.items()}
 
-    def _scratch_module(
+    def _scratch(
         self, stack: ExitStack, state: ModuleState | None, parameters: Floats, statistics: Any
-    ) -> Any:
+    ) -> Replica:
         """Lend a module in evaluation mode until *stack* closes. Its changes are discarded."""
         assert self._start is not None  # noqa: S101 - functions run only after `start`
         copy = stack.enter_context(self.copies.borrow('scratch'))
         copy.restore(state)
         copy.replica.clear_gradients()
         copy.replica.load(parameters, self._start[1] if statistics is None else statistics)
-        return copy.module.eval()
+        copy.module.eval()
+        return copy.replica
 
     def _generators_in(self, round_: int | None) -> GeneratorWatch:
         """Return a watch on the global generators from the start of a round. A new one is slow."""

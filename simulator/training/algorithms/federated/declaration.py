@@ -173,7 +173,7 @@ def _with_module_calls(uses: Any) -> Any:
     if uses is None or isinstance(uses, Mapping):
         return uses
     calls = (uses,) if isinstance(uses, str) else tuple(uses)
-    if not {*calls} <= {'step', 'call', 'optimize'}:
+    if not {*calls} <= {'step', 'call', 'forward', 'optimize'}:
         return calls
     return {**USES, 'worker': (*USES['worker'], *calls)}
 

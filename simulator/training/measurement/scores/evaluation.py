@@ -26,6 +26,7 @@ from bosphorus.simulator.training.lazy.vectors import Vector, statistics_of, tra
 from bosphorus.simulator.training.measurement.monitors import Monitor
 from bosphorus.simulator.training.measurement.progress.evaluations import Held, ScoredModel
 from bosphorus.simulator.training.measurement.progress.scoreboard import Scoreboard
+from bosphorus.simulator.training.measurement.scores.holders import Holders
 from bosphorus.simulator.training.measurement.scores.measured_peers import (
     warn_if_ahead,
     warn_of_dropped_models,
@@ -115,7 +116,10 @@ class Evaluator(Monitor):
         owners = [node for node in roster.nodes.values() if node.keeps_model]
         self.is_sharded = len({node.initial.start for node in owners}) > 1
         honest = [node for node in owners if not node.byzantine]
-        self.scored = dict.fromkeys(owners if self.is_sharded else honest or owners, 0)
+        self.holders = Holders(learning, roster, board.cluster.crashable)
+        self.scored = dict.fromkeys(
+            self.holders or (owners if self.is_sharded else honest or owners), 0
+        )
         self.center_of = settings.traits.center or average
         self._center_is_builtin = center_is_builtin
         self._have_differed = False
@@ -128,7 +132,7 @@ class Evaluator(Monitor):
         self._preserved: list[NodeState] = []  # the other nodes that have a `round_end`
         self._lead = (0, 0)  # the round that decides the result, and that of the median peer
         self._evaluations.before_test = self._settle_center
-        self._has_several_models = len(self.scored) > 1 and not self.is_sharded
+        self._has_several_models = len(self.scored) > 1 and not (self.is_sharded or self.holders)
         if self._has_several_models:
             self._evaluations.evaluator = self.evaluate
             self._evaluations.scored_models = self._scored_models
@@ -212,6 +216,9 @@ class Evaluator(Monitor):
 
         The vectors in *also* are computed in the same batch.
         """
+        if self.holders:
+            self._graph.settle(chain(assembled := [self.holders.assembled()], also))
+            return assembled
         if self.is_sharded:
             nodes = sorted(self.scored, key=lambda node: node.initial.start)
         else:
@@ -282,7 +289,7 @@ class Evaluator(Monitor):
             return
         learning = self._learning
         models = [node.reported.scored_model for node in self._tested_nodes()] or [self._initial]
-        carried = statistics_of(models)
+        carried = statistics_of([self.holders.assembled()] if self.holders else models)
         if any(statistics.age for statistics in carried):
             estimates = [statistics.estimate for statistics in carried]
             self._graph.settle(estimates)

@@ -114,5 +114,7 @@ def _configure(
     has_tiers = bool(programs.roles or usage.relays)
     node.is_relay = has_tiers and node.host == 'server' and not node.owns_model
     node.keeps_model = node.owns_model and bool(programs.scored)
+    node.holds = programs.held_by(role, node.number)
+    node.is_holder = bool(node.holds and programs.scored) and programs.is_assembled
     node.saves_model = node.owns_model and programs.saves_model
     node.returns = programs.returns if node.owns_model else 'nothing'

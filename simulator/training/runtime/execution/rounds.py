@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Callable, Sequence
+from itertools import filterfalse
 from typing import Any, NamedTuple
 
 from bosphorus.simulator.training.basics.subrounds import WHOLE_ROUND
@@ -58,11 +59,12 @@ class Rounds:
         self._usage = usage
         self._finished = scored = evaluator.scored  # the last round that each has finished
         self._unfinished = len(scored)  # scored nodes that the current round still needs
-        self._on_servers = any(node.host == 'server' for node in scored)
+        owners = [node for node in scored if node.keeps_model]  # other holders have no updates
+        self._on_servers = any(node.host == 'server' for node in owners)
         self._may_lack_model = any(node.returns == 'nothing' for node in scored)
         # Asynchronous updates are counted per server, or under None for all peers together.
         self._updates: dict[NodeState | None, int] = dict.fromkeys((None, *scored), 0)
-        self._updates_per_round = len(roster.workers if self._on_servers else scored)
+        self._updates_per_round = len(roster.workers if self._on_servers else owners)
         self.ledger = Ledger(
             experiment.scoreboard,
             roster,
@@ -86,7 +88,7 @@ class Rounds:
             self._evaluator.keep(node, node.round)
             self._unfinished -= self._finished[node] <= self._board.rounds
             self._finished[node] = max(node.round, self._finished[node])
-            if not self._unfinished or self._cluster.down or self.joining():
+            if not self._unfinished or node.is_holder or self._cluster.down or self.joining():
                 self.advance()
         node.done = node.round
         node.subround = WHOLE_ROUND
@@ -142,6 +144,8 @@ class Rounds:
 
     def follow(self, node: NodeState, message: Any) -> None:
         """Set a node's round to the round of a message that it has received."""
+        if node.is_holder and node.counts_rounds:  # the run waits for each of its own rounds
+            return
         is_later = message.round > node.round
         node.round = message.round
         node.done = message.round - 1
@@ -219,14 +223,19 @@ class Rounds:
         while self._board.wants(round_ := self._board.rounds + 1):
             pending = [node for node, finished in self._finished.items() if finished < round_]
             self._unfinished = len(pending)
+            awaited = filterfalse(self._only_responds, pending)
             if (
-                any(node.device not in down and node.id not in joining for node in pending)
+                any(node.device not in down and node.id not in joining for node in awaited)
                 or len(pending) == len(self._finished)  # no node has finished the round
                 or (pending and self._evaluator.is_sharded)  # no other node has their slices
                 or not self._evaluator.available()
             ):
                 break
             self._score(round_)
+
+    def _only_responds(self, node: NodeState) -> bool:
+        """Return whether *node* holds a submodule, and leaves the rounds to other nodes."""
+        return node.is_holder and not (node.counts_rounds or self._finished[node])
 
     def reports_progress(self) -> bool:
         """Return whether the algorithm reports any progress, as either rounds or updates."""
@@ -236,13 +245,18 @@ class Rounds:
         """Return the number and rate of server updates, for the summary."""
         if not self._on_servers:
             return {}
-        server, rounds = next(iter(self._finished.items()))
+        server, rounds = next(item for item in self._finished.items() if item[0].keeps_model)
+        rounds = self._board.rounds if self._only_responds(server) else rounds
         updates = self._updates[server] or rounds
         return {'updates': updates, 'updates_per_second': updates / max(self._board.now, 1e-12)}
 
     def _score(self, round_: int) -> None:
         """Compute the models after a round, and report them with its losses, samples and steps."""
         self._evaluator.select_round(round_)
+        for node in filter(self._only_responds, self._evaluator.holders):
+            self.ledger.record(node, round_, is_scored=True)
+            if node.keeps_model and round_ >= node.round:  # the others follow their messages
+                node.done, node.round = round_, round_ + 1
         uncounted, shared = self.ledger.take_uncounted(round_)
         used = [contribution for contribution in uncounted if contribution.is_used]
         if self._unread:

@@ -104,7 +104,7 @@ class Departures:
             return event.callbacks is not None
         if event.task < 0:  # an attack holds it back, which must not stop the attacker's program
             return self._nominal_end(event) > self._cluster.clock.now
-        return event.departure.callbacks is not None  # type: ignore[no-any-return]
+        return event.departure.callbacks is not None
 
     def _end_after(self, sent: Sent, work: Work) -> None:
         """End *work* if all messages have left, or else check again when the last one may have."""
