@@ -105,6 +105,13 @@ class Scenes:
         """Return the weight of the slot's model at its receiver, if peers average in pairs."""
         return self._pair_weights.get(slot.key[0])
 
+    def mixed_fragment(self, slot: Slot) -> Vector | None:
+        """Return the receiver's own fragment in its current mix. It may be newer than its model."""
+        mix = self.mix
+        if mix is None or mix.node is not slot.target or slot.key[-2] >= NOT_A_SLICE:
+            return None
+        return mix.own if mix.own.start == slot.key[-2] else None
+
     def _at_receiver(self, node: NodeState, party: Attackers, own: Vector, slot: Slot) -> Scene:
         """Return the vectors that meet *node*'s vector at its receiver."""
         observed = self._observed
