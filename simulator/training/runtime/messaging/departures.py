@@ -102,9 +102,13 @@ class Departures:
     def _is_unsent(self, event: Any) -> bool:
         if event.callbacks is None or type(event) is Compressing:
             return event.callbacks is not None
-        if event.task < 0:  # an attack holds it back, which must not stop the attacker's program
+        if self._is_stuck(event):
             return self._nominal_end(event) > self._cluster.clock.now
         return event.departure.callbacks is not None
+
+    def _is_stuck(self, envelope: Envelope) -> bool:
+        """Return whether an attack or a crashed receiver holds a message, but not its sender."""
+        return envelope.task < 0 or self._cluster.has_crashed(envelope.target)
 
     def _end_after(self, sent: Sent, work: Work) -> None:
         """End *work* if all messages have left, or else check again when the last one may have."""
@@ -123,7 +127,7 @@ class Departures:
             event.then(partial(check, None))
             return
         event.callbacks += (partial(self._after_loss, check),)
-        if event.task < 0:
+        if self._is_stuck(event):
             self._call_at(self._nominal_end(event), check)
         else:
             event.departure.callbacks.append(check)
