@@ -44,6 +44,7 @@ def describe_run(setup: RunSetup) -> RunInfo:
         byzantine_at=attackers,
         adversary_at=byzantine_workers(setup.scenario, graph, also_honest=True),
         optimizer=section.optimizer if section else None,
+        partition=section.partition if section else None,
         passes_per_step=section.passes_per_step if section else 1,
     )
     return info

@@ -27,6 +27,16 @@ def test_a_method_ends_lower_than_its_baseline(name, variant, baseline, metric, 
     assert factor * values[variant] < values[baseline]
 
 
+def test_on_slow_links_divshare_is_the_most_accurate(tmp_path):
+    results = bosphorus.run(
+        'methods/divshare', sets=['vary.seed=[1]'], out=tmp_path, progress=False
+    )
+    accuracy = {run.variant: run.summary['test_accuracy'] for run in results.runs}
+    assert accuracy['DivShare'] > 0.1 + max(accuracy['AD-PSGD'], accuracy['SWIFT'])
+    warned = {run.variant for run in results.runs if run.summary.get('warnings')}
+    assert warned == {'AD-PSGD', 'SWIFT'}
+
+
 def test_without_training_only_the_base_2_graph_reaches_consensus_in_nine_rounds(tmp_path):
     averaging = ['learning.optimizer.sgd.lr=0', 'training.gossip.start=own', 'stop.rounds=9']
     sets = ['vary.seed=[1]', *averaging]

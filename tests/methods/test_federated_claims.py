@@ -14,6 +14,7 @@ CLAIMS = [
     ('ifca', 'IFCA', 'FedAvg', ['client_loss']),
     ('heterofl', 'HeteroFL', 'all narrow', ['test_loss']),
     ('splitfed', 'SplitFed', 'FedAvg', ['time_to_target']),
+    ('ef_vfl', 'EF-VFL', 'direct compression', ['test_loss']),
     ('ffa_lora', 'FFA-LoRA', 'LoRA', ['bytes']),
     ('fedex_lora', 'FedEx-LoRA', 'LoRA', ['test_loss']),
     ('flexlora', 'FlexLoRA', 'all rank 1', ['test_loss']),

@@ -1,11 +1,14 @@
-"""SplitFed against a loop that follows the authors' SFLV1, without a repeated forward pass."""
+"""SplitFed against a loop that follows the authors' SFLV1."""
 
 import heapq
+from collections import OrderedDict
+from copy import deepcopy
 
 import pytest
 
 import bosphorus
 from tests.methods import torch_loops as loops
+from tests.methods.folder import plugin_of
 from tests.methods.torch_loops import (
     BATCH,
     CLASSES,
@@ -24,11 +27,12 @@ from tests.methods.torch_loops import (
 pytestmark = loops.marks
 CUT = 8
 WIDTH = 12
-BODY = nn.Sequential(nn.Linear(INPUTS, CUT), nn.ReLU())
-HEAD = loops.mlp(CUT, WIDTH, CLASSES)
-BODY_BYTES = FLOAT * (INPUTS + 1) * CUT
+BODY = nn.Sequential(nn.Linear(INPUTS, CUT), nn.BatchNorm1d(CUT), nn.ReLU())
+HEAD = nn.Sequential(nn.BatchNorm1d(CUT, affine=False), *loops.mlp(CUT, WIDTH, CLASSES))
+BODY_WEIGHTS = (INPUTS + 3) * CUT
+BODY_BYTES = FLOAT * (BODY_WEIGHTS + 2 * CUT)  # with its running statistics
 REQUEST_BYTES = BATCH * (FLOAT * CUT + NUMBER) + NUMBER  # activations, labels and progress
-REPLY_BYTES = BATCH * FLOAT * CUT + NUMBER  # their gradient, and the loss
+REPLY_BYTES = BATCH * FLOAT * CUT  # their gradient
 
 
 def round_seconds(cohort):
@@ -60,45 +64,59 @@ def train_split(body, head, batches):
         optimizers[0].step()
 
 
+def normalized(task):
+    """A model with running statistics on both sides of the cut."""
+    net = nn.Sequential(OrderedDict(body=deepcopy(BODY), head=deepcopy(HEAD)))
+    for layer in net.modules():
+        if isinstance(layer, nn.Linear):
+            layer.reset_parameters()
+    return net
+
+
 @loops.with_attacks
 def test_splitfed_matches_its_loop(tmp_path, attack):
-    model = {'splitfed_net': {'cut': CUT, 'width': WIDTH}}
-    run = loops.Run(tmp_path, 'splitfed', COHORT, model, attack, vectors=['change'])
-
-    x_body, x_head = run.start.tensor_split([BODY_BYTES // FLOAT])
+    run = loops.Run(
+        tmp_path, 'splitfed', COHORT, normalized, attack, vectors=['change'], cluster=loops.IDEAL
+    )
+    x_body, x_head = run.start.tensor_split([BODY_WEIGHTS])
+    statistics = loops.statistics(nn.Sequential(BODY, HEAD)).double()
     for cohort in run.cohorts():
-        bodies, heads = {}, {}
+        bodies, heads, new_statistics = {}, {}, {}
         for client in cohort:
             body, head = loops.loaded(BODY, x_body), loops.loaded(HEAD, x_head)
+            net = loops.load_statistics(nn.Sequential(body, head), statistics)
             train_split(body, head, [run.next_batch(client) for _ in range(STEPS)])
             bodies[client] = loops.flat(body) - x_body
             heads[client] = loops.flat(head)
+            new_statistics[client] = loops.statistics(net)
         run.bytes += len(cohort) * (2 * BODY_BYTES + STEPS * (REQUEST_BYTES + REPLY_BYTES))
         run.seconds += round_seconds(cohort) + 2 * len(cohort) * len(x_head) / SPEEDS[SERVER]
         x_body = x_body + run.average(bodies, run.sizes)
         x_head = loops.mean(heads, run.sizes)
+        statistics = loops.mean(new_statistics, run.sizes)
 
     run.assert_weights(torch.cat([x_body, x_head]))
-    run.assert_costs(time_tolerance=0.05)  # the method pays the forward pass after the reply
+    run.assert_statistics(statistics)
+    run.assert_costs()
     assert run.summary['samples'] == loops.ROUNDS * COHORT['clients_per_round'] * STEPS * BATCH
 
 
-def unsplit(task):
-    """A model without a body and a head."""
-    return loops.small_mlp(task)
+def test_a_model_without_a_body_is_rejected(tmp_path):
+    with pytest.raises(bosphorus.ScenarioError, match=r"holds: .* found 'body'"):
+        loops.Run(tmp_path, 'splitfed', COHORT, loops.small_mlp)
 
 
-def normalized(task):
-    """A model with running statistics."""
-    net = nn.Sequential()
-    net.body = nn.Linear(INPUTS, CUT)
-    net.head = nn.Sequential(nn.BatchNorm1d(CUT), nn.Linear(CUT, CLASSES))
-    return net
+def test_a_client_needs_memory_only_for_the_body(tmp_path):
+    def run(memory):
+        cluster = {'topology': {'star': {'clients': 2, 'servers': 1}}, **loops.IDEAL}
+        cluster['overrides'] = {'devices': {'0..1': {'memory': memory}}}
+        model = {'splitfed_net': {'cut': 16, 'width': 4096}}  # the head alone has 442 kB
+        learning = {'data': 'digits', 'model': model, 'batch_size': 49, 'optimizer': 'adam'}
+        scenario = {'stop': {'rounds': 1}, 'cluster': cluster, 'learning': learning}
+        scenario['training'] = {'splitfed': {'local_steps': 1}}
+        return bosphorus.run(scenario, plugins=[plugin_of('splitfed')], out=tmp_path)
 
-
-@pytest.mark.parametrize(
-    ('model', 'message'), [(unsplit, 'Expected a module with'), (normalized, 'batch normalization')]
-)
-def test_unsuitable_models_are_rejected(tmp_path, model, message):
-    with pytest.raises(bosphorus.ScenarioError, match=message):
-        loops.Run(tmp_path, 'splitfed', COHORT, model)
+    assert run('100 kB').runs[0].summary['rounds'] == 1
+    # The body has 4,160 bytes of weights, and as much again for the gradient and each moment.
+    with pytest.raises(bosphorus.ScenarioError, match='each worker that holds body'):
+        run('16 kB')

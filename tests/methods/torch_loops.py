@@ -43,6 +43,7 @@ ATTACKER = 1
 IPM_EPSILON = 0.5
 TOLERANCE = 2e-5  # relative; Bosphorus computes in float32
 
+IDEAL = {'transport': 'ideal'}
 marks = [pytest.mark.torch, pytest.mark.slow]
 with_attacks = pytest.mark.parametrize('attack', ['none', 'ipm', 'label_flip'])
 
@@ -93,6 +94,18 @@ def flat(net):
     return nn.utils.parameters_to_vector(net.parameters()).detach()
 
 
+def statistics(net):
+    """Return the running means and variances."""
+    return torch.cat([buffer for buffer in net.buffers() if buffer.is_floating_point()])
+
+
+def load_statistics(net, values):
+    """Set the running means and variances, and return *net*."""
+    buffers = [buffer for buffer in net.buffers() if buffer.is_floating_point()]
+    nn.utils.vector_to_parameters(values.clone(), buffers)
+    return net
+
+
 def forward_flops(net):
     """Return the FLOPs of the matrix products for one sample. A gradient takes three times that."""
     return sum(2 * layer.weight.numel() for layer in net.modules() if isinstance(layer, nn.Linear))
@@ -128,7 +141,7 @@ def _record_choices(node):
         'starts': [node.initialize(number).value for number in range(3)],
         'samples': node.local_samples() if node.num_samples else [],
         'batches': [node.next_batch().indices for _ in range(100 if node.num_samples else 0)],
-        'streams': {name: deepcopy(node.rng(name)) for name in ('lots', 'noise')},
+        'streams': {name: deepcopy(node.rng(name)) for name in ('lots', 'noise', 'receivers')},
     }
     yield node.sleep(1)
 
@@ -144,7 +157,17 @@ class Run:
     """One run of a method, and the bytes and seconds that its loop has counted so far."""
 
     def __init__(
-        self, folder, name, options, model, attack='none', *, servers=1, vectors=None, **learning
+        self,
+        folder,
+        name,
+        options,
+        model,
+        attack='none',
+        *,
+        servers=1,
+        vectors=None,
+        cluster=(),
+        **learning,
     ):
         np.savez(folder / 'data.npz', **DATA)
         self.attack = attack
@@ -171,7 +194,7 @@ class Run:
 
         self.scenario |= {
             'stop': {'rounds': ROUNDS},
-            'cluster': _cluster(servers),
+            'cluster': _cluster(servers) | dict(cluster),
             'training': {name: options},
         }
         if attack == 'ipm' and not servers:  # in a sum, the attack would act on the ring's chunks
@@ -278,6 +301,10 @@ class Run:
         error = (found - expected).norm() / expected.norm()
         assert error < TOLERANCE, f'The model is at a relative distance of {error:.1e}.'
         assert (self.start - expected).norm() > 1000 * TOLERANCE * expected.norm()
+
+    def assert_statistics(self, expected):
+        with np.load(self.folder / 'model.npz') as arrays:
+            assert_allclose(arrays['statistics'], expected, rtol=TOLERANCE, atol=TOLERANCE)
 
     def assert_test_loss(self, nets):
         """Assert the mean test loss over the clients' models."""

@@ -52,6 +52,7 @@ class RunInfo:
     moments: int = 0  # optimizer state values per parameter
     plans: dict[Any, Any] = field(default_factory=dict, compare=False)  # see `Collective.of`
     optimizer: Choice | None = None  # the scenario's `learning.optimizer`
+    partition: Choice | None = None  # the scenario's `learning.partition`
     deployment: Deployment | None = None  # with `parallelism`: the GPUs of each worker
     node_grouping: NodeGrouping | None = None  # the same with `cluster.worker_per_node`
     adversary_at: tuple[int, ...] = ()  # `byzantine_at`, and the workers with `attack: none`
