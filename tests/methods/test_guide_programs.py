@@ -35,10 +35,10 @@ def fedavg_with(client):
     return variant
 
 
-def summary_of(training, folder, model='linear', servers=1):
+def summary_of(training, folder, model='linear', servers=1, workers=3):
     scenario = {
         'stop': {'rounds': 4},
-        'cluster': {'topology': {'star': {'workers': 3, 'servers': servers}}},
+        'cluster': {'topology': {'star': {'workers': workers, 'servers': servers}}},
         'learning': {
             'data': 'iris',
             'model': model,
@@ -88,6 +88,18 @@ def test_the_shown_diana_trains_like_the_shipped_one(tmp_path, monkeypatch):
     shipped = (ROOT / 'scenarios/methods/diana.py').read_text('utf-8')
     # The shipped default of alpha is the fraction that the compressor keeps.
     assert final_loss(method.code, 'shown') == pytest.approx(final_loss(shipped, 'shipped'))
+
+
+@pytest.mark.torch
+def test_split_learning_with_one_client_trains_like_one_worker(tmp_path):
+    nn = pytest.importorskip('torch').nn
+    model = nn.Sequential()
+    model.body = nn.Sequential(nn.Linear(4, 5), nn.Tanh())
+    model.head = nn.Linear(5, 3)
+    found = summary_of(example('split_learning'), tmp_path / 'guide', model, workers=1)
+    expected = summary_of('all_reduce', tmp_path / 'builtin', model, servers=0, workers=1)
+    for key in ('test_loss', 'samples'):
+        assert found[key] == pytest.approx(expected[key], rel=1e-5)
 
 
 @pytest.mark.torch
