@@ -28,7 +28,8 @@ from bosphorus.simulator.training.basics.function_checks import (
 )
 from bosphorus.simulator.training.basics.journal.journal import observe
 from bosphorus.simulator.training.basics.journal.marks import Skippable, pure
-from bosphorus.simulator.training.basics.work import Work
+from bosphorus.simulator.training.basics.options import Settings
+from bosphorus.simulator.training.basics.work import Work, finished_work
 from bosphorus.simulator.training.experiment import Experiment
 from bosphorus.simulator.training.lazy.graph import Graph
 from bosphorus.simulator.training.lazy.training import EMPTY
@@ -42,7 +43,7 @@ from bosphorus.simulator.training.lazy.vectors import (
 from bosphorus.simulator.training.measurement.updates.step_size import lr_of
 from bosphorus.simulator.training.nodes.state import NodeState
 from bosphorus.simulator.training.runtime.compute.canceling import Progress, undo
-from bosphorus.simulator.training.runtime.compute.computing import LocalTraining
+from bosphorus.simulator.training.runtime.compute.computing import MAX_RUSHED, LocalTraining
 from bosphorus.simulator.training.runtime.compute.costs import ComputeCosts
 from bosphorus.simulator.training.runtime.compute.data import Batch, LocalData
 from bosphorus.simulator.training.runtime.compute.modules import NodeModules
@@ -171,6 +172,7 @@ class Passes:
         costs: ComputeCosts,
         training: LocalTraining,
         modules: NodeModules | None,
+        settings: Settings,
     ):
         self._experiment = experiment
         self._learning = experiment.learning
@@ -179,6 +181,7 @@ class Passes:
         self._costs = costs
         self._training = training
         self._modules = modules
+        self._settings = settings
         self._has_poisoned_loss = False
 
     def forward(
@@ -220,7 +223,7 @@ class Passes:
         if self._modules and self._learning.model.workers.has_state:  # type: ignore[attr-defined]
             self._modules.record(node, self._item(results, 0, 0))
         result = Pass(output, self, node, call, operands, activations)
-        work = self._costs.run_function(node, flops, f'{name} forward', result)
+        work = self._work(node, flops, f'{name} forward', result)
         after = Progress.of(node, has_momentum=False)
         work.on_cancel = partial(self._cancel, node, (), before, after)
         return work
@@ -251,9 +254,15 @@ class Passes:
             gradient.contributions = own
             self._training.track_use(node, own, gradient, *upstreams)
         result = gradient, upstreams
-        work = self._costs.run_function(node, flops, f'{call.name} backward', result)
+        work = self._work(node, flops, f'{call.name} backward', result)
         work.on_cancel = partial(self._cancel, node, own, None, None)
         return work
+
+    def _work(self, node: NodeState, flops: float, name: str, result: Any) -> Work:
+        """Occupy the device for a pass. That of a rushing attacker takes no time."""
+        if node.host == 'worker' and node.rushes and node.spins < MAX_RUSHED:
+            return finished_work(name, result)
+        return self._costs.run_function(node, flops, name, result)
 
     def _check_learning(self) -> None:
         learning = self._learning
@@ -274,6 +283,11 @@ class Passes:
             problem = problem or (
                 'node.forward: The penalties and the clipping of `learning.regularization` need '
                 "the whole model. Remove them, and use the optimizer's `weight_decay`."
+            )
+        elif self._settings.worker_momentum:
+            problem = problem or (
+                'node.forward: `worker_momentum` does not apply to the gradients of submodules. '
+                "Remove it, and use the optimizer's `momentum`."
             )
         if problem:
             raise UnsuitableLearningError(problem)

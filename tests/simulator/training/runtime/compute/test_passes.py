@@ -13,7 +13,11 @@ from bosphorus.plugin import algorithm
 torch = pytest.importorskip('torch')
 nn = torch.nn
 cross_entropy = nn.functional.cross_entropy
-pytestmark = [pytest.mark.torch, pytest.mark.filterwarnings('ignore::bosphorus.BosphorusWarning')]
+pytestmark = [
+    pytest.mark.torch,
+    pytest.mark.slow,
+    pytest.mark.filterwarnings('ignore::bosphorus.BosphorusWarning'),
+]
 
 ROUNDS = 4
 SAMPLES = 24
@@ -42,7 +46,7 @@ def net():
 
 @pytest.fixture
 def run(tmp_path):
-    def run(program, net, *, clients=1, cluster=(), learning=()):
+    def run(program, net, *, clients=1, cluster=(), learning=(), **sections):
         scenario = {
             'stop': {'rounds': ROUNDS},
             'cluster': {
@@ -61,6 +65,7 @@ def run(tmp_path):
                 **dict(learning),
             },
             'training': program,
+            **sections,
         }
         return bosphorus.run(scenario, out=tmp_path, progress=False)
 
@@ -213,6 +218,20 @@ def test_a_backward_pass_has_the_dropout_of_its_forward_pass(run):
 def test_an_impossible_split_is_rejected(run, net, holds, settings, message):
     with pytest.raises(bosphorus.BosphorusError, match=message):
         run(splitnn(**holds), net, **settings)
+
+
+def test_worker_momentum_is_rejected(run, net):
+    with pytest.raises(bosphorus.BosphorusError, match='`worker_momentum` does not apply'):
+        run({splitnn(): {'worker_momentum': 0.9}}, net)
+
+
+def test_the_passes_of_a_rushing_attacker_take_no_time(run, net):
+    rushing = {'workers': {'nodes': [0], 'attack': 'rush'}}
+    honest, attacked = (
+        run(splitnn(), net, clients=2, **sections).runs[0].summary['simulated_seconds']
+        for sections in ({}, {'adversary': rushing})
+    )
+    assert honest - attacked == pytest.approx(ROUNDS * gradient_seconds(net.body) / 2)
 
 
 def test_submodules_that_share_weights_are_rejected(run):
