@@ -163,7 +163,7 @@ class Synchronizer:
             learner
             for learner in learners
             if is_done(self.uploads.get((learner, index)))
-            and is_done(self.downloads.get((learner, index)))
+            and has_arrived(self.downloads.get((learner, index)))
         ]
 
     def ready(self, index: int) -> list[int]:
@@ -256,7 +256,7 @@ class Synchronizer:
         fragment = node.model[self.parts[index]]
         version = self.versions[index]
         for learner in learners:
-            if is_done(self.downloads.get((learner, index))):
+            if has_arrived(self.downloads.get((learner, index))):
                 self.downloads[learner, index] = node.send(
                     learner, round=round_, fragment=fragment, index=index, version=version
                 )
@@ -265,6 +265,11 @@ class Synchronizer:
 def is_done(transfer: Any) -> bool:
     """Return whether a transfer has ended, or is None."""
     return transfer is None or transfer.done
+
+
+def has_arrived(download: Any) -> bool:
+    """Return whether a sent fragment has arrived or is lost, or *download* is None."""
+    return download is None or download.has_arrived
 
 
 def pending(requests: Sequence[Any]) -> list[Any]:
