@@ -588,7 +588,7 @@ def test_a_rushing_node_computes_if_its_program_waits_for_nothing_else(play):
     def program(node):
         for _ in node.rounds():
             sent = node.send(node.others, model=node.model)
-            while not sent.done:
+            while not sent.has_arrived:
                 node.model = yield node.train(node.model, 1)
 
     assert play(program, attack='rush').experiment.scoreboard.rounds == 3
