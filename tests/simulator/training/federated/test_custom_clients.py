@@ -68,10 +68,14 @@ def test_a_copied_slice_brings_the_statistics_of_its_layers_only(make_model):
             assert statistics(own.put(body, other[body])) == statistics(other)
             expected = statistics(other)[:first_layer] + statistics(own)[first_layer:]
             assert statistics(own.put(front, other[front])) == expected
-        # As in PyTorch, a step on the head alone updates the statistics of all layers.
+        # A step on a slice follows the same rule.
         gradient = yield node.gradient(older)
         stepped = older.put(head, older[head] - 0.1 * gradient[head])
-        assert statistics(stepped) == statistics(older - 0.1 * gradient) != statistics(older)
+        assert statistics(stepped) == statistics(older)
+        stepped = older.put(front, older[front] - 0.1 * gradient[front])
+        whole = older - 0.1 * gradient
+        expected = statistics(whole)[:first_layer] + statistics(older)[first_layer:]
+        assert statistics(stepped) == expected != statistics(older)
         checked.append(node.id)
         for _ in node.rounds():
             node.model = yield node.train(node.model, 1)
@@ -110,10 +114,10 @@ def test_an_interpolated_slice_mixes_the_statistics_of_its_layers_only(interpola
         for part in front, np.arange(len(own)) < front.stop:
             merged = own.put(part, interpolate(own, other, part))
             np.testing.assert_allclose(statistics(merged), expected, atol=1e-6)
-        # An applied update comes from training, in which all layers have seen the batches.
         node.model = own
-        node.apply((other - own)[head])
-        np.testing.assert_array_equal(statistics(node.model), statistics(other))
+        node.apply((other - own)[front])
+        expected = np.where(first_layer, statistics(other), statistics(own))
+        np.testing.assert_array_equal(statistics(node.model), expected)
         checked.append(node.id)
         for _ in node.rounds():
             node.model = yield node.train(node.model, 1)
