@@ -12,6 +12,8 @@ from contextlib import AbstractContextManager, contextmanager, nullcontext
 from typing import TYPE_CHECKING, Any, NamedTuple
 from weakref import WeakKeyDictionary
 
+import numpy as np
+
 from bosphorus.simulator.diagnostics.errors import AlgorithmError
 from bosphorus.simulator.learning.torch_backend.seeding import seeded
 
@@ -114,7 +116,7 @@ def _forward(
     replica.clear_gradients()  # a backward pass may have failed for lack of memory
     device.upload(request.weights, replica.vector[request.place])
     if request.statistics is not None:
-        replica.set_statistics(device.floats(request.statistics))
+        replica.set_statistics(request.statistics)
     submodule = replica.module.get_submodule(request.name)
     inputs, targets = request.load()
     tensors = [*map(device.tensor, inputs)]
@@ -138,8 +140,8 @@ def _output_of(graph: _Graph, device: Device, request: PassRequest) -> tuple[Any
             f'node.forward: Expected `{request.name}` to return one floating-point tensor, found '
             f'a `{getattr(output, "dtype", type(output).__name__)}`. Concatenate its outputs.'
         )
-    values = device.copied(output.detach().reshape(-1))
-    return tuple(output.shape), device.result(values, request.weights)
+    values = output.detach().reshape(-1).float()
+    return tuple(output.shape), device.copied_result(values, request.weights)
 
 
 def _take_gradient(leaf: Tensor) -> Tensor:
@@ -169,9 +171,9 @@ def rejecting_lost_statistics(replica: Replica, name: str) -> Iterator[None]:
 
     Its changes to the module are discarded, so the layer would be tested with the initial ones.
     """
-    before = replica.statistics_tensor()
+    before = replica.statistics()
     gradients: list[None] = []
-    leaves: Sequence[Tensor] = replica.leaves if before.numel() else ()
+    leaves: Sequence[Tensor] = replica.leaves if len(before) else ()
     hooks = [
         leaf.register_hook(lambda _: gradients.append(None))
         for leaf in leaves
@@ -182,7 +184,7 @@ def rejecting_lost_statistics(replica: Replica, name: str) -> Iterator[None]:
     finally:
         for hook in hooks:
             hook.remove()
-    if gradients and not before.allclose(replica.statistics_tensor(), 0, 0, equal_nan=True):
+    if gradients and not np.array_equal(before, replica.statistics(), equal_nan=True):
         raise AlgorithmError(
             f'node.call: `{name}` computes gradients through layers that update running '
             'statistics, such as batch normalization, but a call discards those. Train a '

@@ -105,6 +105,10 @@ class Replica:
         """Set the parameters and the running statistics."""
         self.reattach()
         self._device.upload_model(parameters, self.vector)
+        self.set_statistics(statistics)
+
+    def set_statistics(self, statistics: Floats) -> None:
+        """Set the running statistics."""
         if self._statistics:
             values = self._device.tensor(np.asarray(statistics, np.float32))
             for buffers, name, (place, shape) in self._statistics:
