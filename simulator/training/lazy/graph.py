@@ -96,6 +96,8 @@ class Graph:
         Set if the vectors stay on a GPU.
     may_discard : bool
         False once the results of all training are known to be needed; see `discard`.
+    has_fragments : bool
+        Whether a program has selected entries with a mask.
     stages : Stages, optional
         None if the model is too small to need them.
     has_placeholders : bool
@@ -124,6 +126,7 @@ class Graph:
         if journal is not None:
             journal.values.memory = self.memory
         self.may_discard = True
+        self.has_fragments = False
         self.dimension = learning.model.dimension
         self.stages = Stages(self.dimension, journal) if self.dimension >= STAGED_FROM else None
         self._discarded: Vector | None = None  # stands for every discarded result
@@ -383,11 +386,18 @@ class Graph:
             like=before.estimate,
             pure=False,
         )
+        steps = len(contribution.batches)
+        return self.statistics_after(before, estimate, vector, contribution.worker, steps)
+
+    def statistics_after(
+        self, before: Statistics, estimate: Vector, vector: Vector, worker: int, steps: int
+    ) -> Statistics:
+        """Return the statistics of a *vector* that a worker has computed on *steps* batches."""
         estimate.origin = None
         mass = 1.0 if vector.is_gradient else before.mass
-        age = before.age + len(contribution.batches)
+        age = before.age + steps
         seen = before.seen.copy()
-        seen[min(contribution.worker, len(seen) - 1)] = vector.number  # servers share an entry
+        seen[min(worker, len(seen) - 1)] = vector.number  # servers share an entry
         effect = Effect.BATCH if vector.is_gradient else Effect.BLEND
         return Statistics(
             estimate,
