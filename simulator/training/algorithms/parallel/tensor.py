@@ -351,7 +351,8 @@ class TensorParallel(parts.Plan):
             )
             messages += times * sum(len(group.schedule) for group, _ in groups)
             largest = max(sizes.max() for _, sizes in groups) * groups[0][0].schedule.chunks
-            call_seconds, _ = predict_collectives([group for group, _ in groups], largest)
+            plans = [group for group, _ in groups]
+            call_seconds, _ = predict_collectives(plans, largest, times * (self.info.rounds or 1))
             seconds += times * call_seconds
             exact &= not isinstance(call_seconds, Approximate)
             exact &= all(sizes.min() * len(sizes) == largest for _, sizes in groups)

@@ -47,9 +47,9 @@ def predict(info: RunInfo, *, algorithm: Choice, repeat: int, **options: Any) ->
     """Predict the duration of one collective call, and the total bytes of all calls."""
     size = options['bytes']
     if algorithm.properties.simulated_as_flows:
-        seconds, total = _predict_auto(info, size)
+        seconds, total = _predict_auto(info, size, repeat)
     else:
-        seconds, total = predict_collectives([Collective.of(info, algorithm, size)], size)
+        seconds, total = predict_collectives([Collective.of(info, algorithm, size)], size, repeat)
     speeds = info.devices.speed[info.hosts] if info.devices and options.get('work') else [0]
     if min(speeds) < max(speeds):  # ranks enter at different times
         seconds = Approximate(seconds)
@@ -57,7 +57,7 @@ def predict(info: RunInfo, *, algorithm: Choice, repeat: int, **options: Any) ->
     return {name: value for name, value in predictions.items() if not isnan(value)}
 
 
-def _predict_auto(info: RunInfo, size: float) -> tuple[float, float]:
+def _predict_auto(info: RunInfo, size: float, calls: int) -> tuple[float, float]:
     """Predict the duration and the traffic of one `auto` all-reduce, in seconds and bytes."""
     if info.workers < 2 or info.graph is None or info.devices is None:
         return nan, nan
@@ -65,7 +65,7 @@ def _predict_auto(info: RunInfo, size: float) -> tuple[float, float]:
     seconds = call.seconds
     if info.routes.network.tcp is not None:
         steps, delay = flow_traffic(info, info.hosts, size)
-        seconds = tcp_seconds(info, steps) + delay
+        seconds = tcp_seconds(info, steps, calls) + delay
     return Approximate(seconds), float(call.sizes.sum())
 
 

@@ -31,14 +31,13 @@ from bosphorus.simulator.diagnostics.errors import ScheduleError
 from bosphorus.simulator.learning.arrays import Floats, Integers
 from bosphorus.simulator.signatures import Choice
 from bosphorus.simulator.training.basics.prediction.collective_time import Pattern, Step, Timing
-from bosphorus.simulator.training.basics.prediction.tcp_time import Traffic
+from bosphorus.simulator.training.basics.prediction.tcp_time import MAX_CALLS, Traffic
 from bosphorus.simulator.training.basics.run_info import RunInfo
 from bosphorus.topologies.order import ring_order
 
 LARGE = 2**23  # transfers submitted to the fabric at once, about a gigabyte
 MAX_ROWS = 2**28  # schedule rows scanned to find the communication pattern
 MAX_ROUTES = 2**18  # routes looked up for a prediction
-MAX_CALLS = 16  # enough for TCP connections to leave slow start
 
 
 class Collective:
@@ -147,8 +146,12 @@ class Collective:
         return bytes_ * chunk_sizes(numbers[0], self.schedule.chunks, whole=True)
 
 
-def predict_collectives(groups: Sequence[Collective], size: float) -> tuple[float, float]:
+def predict_collectives(
+    groups: Sequence[Collective], size: float, calls: int = 1
+) -> tuple[float, float]:
     """Predict the time and traffic of concurrent collectives on vectors of *size* bytes.
+
+    The time is the mean over consecutive *calls*, of which the first ones pay for slow start.
 
     Returns
     -------
@@ -165,9 +168,8 @@ def predict_collectives(groups: Sequence[Collective], size: float) -> tuple[floa
         prediction = closed_form(first.ranks, size, *costs, **first.algorithm.options)
     if first.algorithm.properties.simulated_as_flows:  # simulated as flows, not per schedule row
         return nan, prediction.total_bytes
-    if not info.link_settings.is_lockstep:  # both estimates assume lockstep
-        return nan, prediction.total_bytes
-    return timing.seconds(size / first.streamed.chunks, prediction.seconds), prediction.total_bytes
+    seconds = timing.seconds(size / first.streamed.chunks, prediction.seconds, calls)
+    return seconds, prediction.total_bytes
 
 
 def total_bytes(info: RunInfo, devices: list[int], schedule: Schedule, sizes: ArrayLike) -> float:

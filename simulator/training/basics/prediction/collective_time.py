@@ -93,7 +93,7 @@ class Timing:
         beta = max((cost.seconds_per_byte / cost.busiest for cost in self._costs), default=0.0)
         return alpha, beta
 
-    def seconds(self, chunk: float, closed_form: float | None) -> float:
+    def seconds(self, chunk: float, closed_form: float | None, calls: int = 1) -> float:
         """Predict the collective's duration in seconds, given a chunk size of *chunk* bytes.
 
         *closed_form* is the duration according to the algorithm's formula, if it has one. The
@@ -102,7 +102,9 @@ class Timing:
         if self._too_slow:
             return nan
         if self._info.network is not None and self._info.network.tcp is not None:
-            return self._tcp_seconds(chunk)
+            return self._tcp_seconds(chunk, calls)
+        if not self._info.link_settings.is_lockstep:  # both estimates assume lockstep
+            return nan
         estimates = []  # (estimate, is exact) pairs
         if closed_form is not None:
             estimates.append((closed_form, self._closed_form_holds()))
@@ -132,12 +134,13 @@ class Timing:
             traffic.append(Traffic(repeats, source, target, chunks * chunk))
         return traffic
 
-    def _tcp_seconds(self, chunk: float) -> float:
-        """Predict the duration on new TCP connections, or return NaN if the steps are unknown."""
+    def _tcp_seconds(self, chunk: float, calls: int) -> float:
+        """Predict the mean duration of *calls* over TCP, or return NaN if the steps are unknown."""
         if self._costs is None:
             return nan
         reduced = chunk * sum(cost.repeats * cost.reduced for cost in self._costs)
-        sending = tcp_seconds(self._info, self.traffic(chunk))
+        messaging = self._info.link_settings.messaging or 'lockstep'
+        sending = tcp_seconds(self._info, self.traffic(chunk), calls, messaging)
         return Approximate(sending + reduced / self._info.reduce)
 
     def _closed_form_holds(self) -> bool:
