@@ -6,6 +6,7 @@ stop: {rounds: 2}
 cluster:
   topology: {line: {workers: 4}}
   link: {bandwidth: 100 Gb/s, latency: 5 us}
+  transport: ideal
   device: {speed: 1 Tflop/s}
 learning:
   simulate_as: {mlp: {inputs: 4096, hidden: [4096, 4096, 4096], outputs: 4096}}

@@ -182,9 +182,9 @@ class Cluster(Section):
     transport: Annotated[Choice, TRANSPORTS] | None = None
     """`tcp`, or `ideal` for the full link rate at any distance.
 
-    The default is `tcp` if a run of the study has a link of 0.5 ms or more, between GPU machines
-    below 100 Gb/s, and for `phones`, `wide_area`, `multi_site` and `latency_matrix`. Otherwise it
-    is `ideal`, as it is in a study with `in_network_reduction` or with `other_job` on switches.
+    The default is `tcp`, but `ideal` within one GPU node, and between GPU nodes whose cards have
+    100 Gb/s or more. There is no default for such cards on links of 0.5 ms or more, nor for other
+    links above 100 Gb/s that have latency. Wide-area topologies always default to `tcp`.
     """
     device: Device = Device()
     """Compute speed and memory of every host, or the name of a preset such as A100."""
@@ -208,7 +208,7 @@ class Cluster(Section):
     """How collectives and gossip in rounds send: `eager` for MPI or sockets, `rendezvous` for gloo.
 
     Under TCP, the default is `eager`, or `rendezvous` for `ddp` without GPUs. It is `lockstep`, as
-    in the alpha-beta model, under `ideal` and in a study with `sharing: fifo` or `device.reduce`.
+    in the alpha-beta model, under `ideal` and with `sharing: fifo` or `device.reduce`.
     """
     routing: Routing = 'ecmp'
     """How to choose among shortest paths: by a hash of source and target, or always the first."""

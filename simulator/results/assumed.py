@@ -1,7 +1,7 @@
 """The network settings that a run assumed, as its manifest lists them under `assumed`.
 
-Each dotted key has a few words that name its value. They are empty for the alpha-beta model on
-short links, which needs no mention.
+Each dotted key has a few words that name its value. They are empty where there was nothing to
+choose, as within one machine.
 """
 
 from __future__ import annotations
