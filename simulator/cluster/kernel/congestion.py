@@ -89,18 +89,19 @@ def last_flight_speed(c, count, window, limit, is_first):
 
 
 @inner
-def send_flights(c, left, pipe, is_streaming):
+def send_flights(c, left, pipe, is_streaming, passed, former_pipe):
     """Advance the connection by *left* segments over a route that carries *pipe* per round trip.
 
     Sets `limit` to the cause of most of the time. A connection *is_streaming* if *left* starts with
-    a full flight of earlier messages.
+    a full flight of earlier messages. The times leave out what *passed* round trips have already
+    sent over *former_pipe*.
 
     Returns
     -------
     tuple of float
         Seconds until the last flight starts, and until it has been sent.
     """
-    rounds = by_window = by_loss = by_slow_start = 0.0
+    rounds = windows = by_window = by_loss = by_slow_start = 0.0
     while True:
         ceiling = loss_ceiling(c)
         limit = min(c.buffer, ceiling)
@@ -109,14 +110,18 @@ def send_flights(c, left, pipe, is_streaming):
         count = speed = window
         if is_last:  # it does not wait for its acknowledgments
             count = left
-            speed = last_flight_speed(c, count, window, limit, rounds == 0.0)
-            if 0.0 < rounds < 1.0 and not is_streaming:
+            speed = last_flight_speed(c, count, window, limit, windows == 0.0)
+            if 0.0 < windows < 1.0 and not is_streaming:
                 # The data beyond the first window waits for the first acknowledgment.
-                speed = min(speed, count / (1.0 - rounds))
+                speed = min(speed, count / (1.0 - windows))
         elif window == limit:  # skip ahead, by half a loss while the window still falls
             is_falling = ceiling > c.steady
             count = min(left - window, max(window, 0.5 / c.loss) if is_falling else INFINITY)
         duration = count / min(speed, pipe)
+        if passed > 0.0:
+            former = count / min(speed, former_pipe)
+            duration *= max(1.0 - passed / former, 0.0)
+            passed -= former
         if speed < pipe:
             if window < limit:
                 by_slow_start += duration
@@ -128,6 +133,7 @@ def send_flights(c, left, pipe, is_streaming):
         if is_last:
             break
         rounds += duration
+        windows += count / window
         left = window if window == limit and count == left - window else left - count
         c.cwnd = min(2.0 * window, limit)
     c.flight, c.flight_window = left, window
@@ -177,14 +183,61 @@ def extend(c, now, size, bandwidth):
         if c.flows == 0:
             restart_after_idle(c, now - max(c.used, c.horizon) - c.rtt / 2)
     if c.flows == 0:
-        c.opening = c.cwnd - c.sent
-    last_start, seconds = send_flights(c, left, pipe, is_streaming)
-    seconds = max(start + seconds, busy + own / pipe * c.rtt, wait)
+        c.sent_before, c.opening = c.sent, c.cwnd - c.sent
+        c.segments, c.is_streaming = left, is_streaming
+    else:
+        c.segments += own
+    last_start, seconds = send_flights(c, left, pipe, is_streaming, 0.0, pipe)
+    sending = max(start + seconds, busy + own / pipe * c.rtt)
+    seconds = max(sending, wait)
+    c.bandwidth, c.lead = bandwidth, sending - max(wait, 0.0)
     c.flight_start = now + start + last_start
     c.horizon = now + seconds
-    exposed = min(c.flight, pipe + INITIAL_WINDOW) * c.streams
-    c.repair = c.rtt * (1.0 - np.exp(-c.loss * exposed))  # for a loss in the last flight
+    c.repair = repair_time(c, pipe)
     return seconds + c.repair
+
+
+@inner
+def repair_time(c, pipe):
+    """Return the expected further seconds that a loss in the last flight costs."""
+    exposed = min(c.flight, pipe + INITIAL_WINDOW) * c.streams
+    return c.rtt * (1.0 - np.exp(-c.loss * exposed))
+
+
+@inner
+def resend_plan(c, plan, pipe, passed, former_pipe):
+    """Take the connection back to the start of *plan*, and do the work of `send_flights`."""
+    c.sent, c.cwnd = plan.sent_before, plan.opening + plan.sent_before
+    return send_flights(c, plan.segments, pipe, plan.is_streaming != 0, passed, former_pipe)
+
+
+@inner
+def retime(c, plan, now, seconds, bandwidth):
+    """Return how long the last *seconds* of *plan* take from *now* on at another *bandwidth*.
+
+    The *plan* is the connection itself or a reservation. Its bytes flow at their mean rate, which
+    is far ahead of slow start, so only the remaining time shows which flight is under way. The
+    flights stay the same, and so does the window after them.
+    """
+    former_pipe, pipe = pipe_of(c, plan.bandwidth), pipe_of(c, bandwidth)
+    plan.bandwidth = bandwidth
+    waiting = seconds - plan.repair - max(plan.lead, 0.0)
+    sending = seconds - plan.repair + min(plan.lead, 0.0)
+    if sending <= 0.0:  # all flights have left
+        c.horizon = now + max(waiting, 0.0)
+        return seconds
+    state = c.sent, c.cwnd, c.flight, c.flight_window
+    last_start, total = resend_plan(c, plan, former_pipe, 0.0, former_pipe)
+    if plan.repair > 0.0:
+        unsent = min(sending / (total - last_start), 1.0)  # fraction of the last flight
+        change = repair_time(c, pipe) - repair_time(c, former_pipe)
+        plan.repair = max(plan.repair + unsent * change, 0.0)
+    last_start, sending = resend_plan(c, plan, pipe, (total - sending) / c.rtt, former_pipe)
+    c.sent, c.cwnd, c.flight, c.flight_window = state
+    plan.lead = sending - max(waiting, 0.0)
+    c.horizon = now + max(sending, waiting)
+    c.flight_start = now + last_start if last_start > 0.0 else min(c.flight_start, now)
+    return max(sending, waiting) + plan.repair
 
 
 @inner

@@ -8,13 +8,13 @@ from __future__ import annotations
 import numpy as np
 
 from bosphorus.simulator.cluster.kernel.arrays import bits_of, reservations_of, slots_of, work_of
-from bosphorus.simulator.cluster.kernel.congestion import extend, withdraw
+from bosphorus.simulator.cluster.kernel.congestion import extend, retime
 from bosphorus.simulator.cluster.kernel.connections import (
     blame,
     bottleneck_bandwidth,
     connection_of,
 )
-from bosphorus.simulator.cluster.kernel.constants import ZERO, inner
+from bosphorus.simulator.cluster.kernel.constants import INFINITY, ZERO, inner
 from bosphorus.simulator.cluster.kernel.order import arrange
 from bosphorus.simulator.cluster.kernel.tasks import is_in_flight
 
@@ -27,14 +27,25 @@ def reserve(w, s, start, size):
     reservation.size = 0.0
     if c.is_tcp and size > 0.0:
         busy = max(c.horizon - start, 0.0)
-        reservation.bandwidth = bottleneck_bandwidth(w, slots_of(w)[s])
-        seconds = extend(c, start, size, reservation.bandwidth)
+        seconds = extend(c, start, size, bottleneck_bandwidth(w, slots_of(w)[s]))
         reservation.end = start + seconds
         reservation.size = size
         reservation.rate = size / (seconds - busy)
-        reservation.opening = c.opening
         reservation.limit = c.limit
+        copy_plan(c, reservation)
         blame(c, np.int64(c.limit), seconds - busy)
+
+
+@inner
+def copy_plan(c, reservation):
+    """Keep the plan for the connection's latest message in the *reservation* of that message."""
+    reservation.bandwidth = c.bandwidth
+    reservation.sent_before = c.sent_before
+    reservation.opening = c.opening
+    reservation.segments = c.segments
+    reservation.is_streaming = c.is_streaming
+    reservation.lead = c.lead
+    reservation.repair = c.repair
 
 
 @inner
@@ -48,7 +59,7 @@ def reserved_bytes(w, s, time):
 
 @inner
 def renew_reservations(w):
-    """Reserve the remaining bytes again on each connection whose slowest link has changed."""
+    """Move the ends of the reservations on each connection whose slowest link has changed."""
     slots, reservations, work = slots_of(w), reservations_of(w), work_of(w)
     w.epoch += 1
     for s in range(w.fresh_slot):
@@ -63,13 +74,22 @@ def renew_reservations(w):
             work[count].what = s
             count += 1
     arrange(w, work, count)
-    for k in range(count - 1, -1, -1):  # undo the growth of the window, last message first
-        s = work[k].what
-        reservation, c = reservations[s], connection_of(w, s)
-        reservation.size = reserved_bytes(w, s, w.now)
-        c.opening = reservation.opening
-        withdraw(c, w.now, reservation.size)
-        blame(c, reservation.limit, -reservation.size / reservation.rate)
     for k in range(count):
-        s = work[k].what
-        reserve(w, s, max(reservations[s].start, w.now), reservations[s].size)
+        connection_of(w, work[k].what).horizon = w.now
+    for k in range(count):
+        renew_reservation(w, work[k].what)
+
+
+@inner
+def renew_reservation(w, s):
+    """Time the rest of transfer *s* at the current bandwidth, after the earlier messages."""
+    reservation, c = reservations_of(w)[s], connection_of(w, s)
+    reservation.size = reserved_bytes(w, s, w.now)
+    former = reservation.size / reservation.rate
+    blame(c, reservation.limit, -former)
+    start = max(reservation.start, c.horizon)
+    seconds = retime(c, reservation, start, former, bottleneck_bandwidth(w, slots_of(w)[s]))
+    reservation.end = start + seconds
+    reservation.rate = reservation.size / seconds if seconds > 0.0 else INFINITY
+    reservation.limit = c.limit
+    blame(c, reservation.limit, seconds)
