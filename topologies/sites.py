@@ -89,7 +89,7 @@ def multi_site(
         switches=sites * (nodes_per_site + 1 + leaves),
         edges=2 * hosts + sites * leaves + sites * (sites - 1) // 2,
     )
-    graph.graph['gpus_per_site'] = gpus_per_site
+    graph.graph.update(gpus_per_site=gpus_per_site, routes_by_hops=True)
     intra_node_link = {
         'bandwidth': intra_node_bandwidth,
         'latency': intra_node_latency,

@@ -23,6 +23,8 @@ def lane_of(w, s):
 @inner
 def current_route(w, s):
     """Return the ID of the route on which the transfer in slot *s* starts now."""
+    if not w.has_detours:
+        return np.int64(cargo_of(w)[s].place)
     lane = lane_of(w, s)
     return np.int64(lane.next_route if w.now >= lane.switch_time else lane.route)
 

@@ -123,15 +123,28 @@ def test_a_route_that_is_first_used_during_the_failure_avoids_it(tmp_path):
     assert carried(failed, 8, 11) > 0
 
 
+def test_a_spare_route_with_equal_hops_may_have_another_latency(run):
+    failed = run({'links': '4-6', 'at': '0 s'}, overrides={'links': {'4-7': {'latency': '1 s'}}})
+    assert carried(failed, 4, 7) == 2e6
+    assert seconds(failed) == pytest.approx(0.2 + 1 + 2)  # the retry, the latency and 2 MB
+
+
 @pytest.mark.parametrize(
-    'options',
+    'topology',
     [
-        {'topology': {'ring': {'workers': 4}}, 'links': '1-2'},
-        {'overrides': {'links': {'4-7': {'latency': '1 us'}}}, 'links': '4-6'},
+        {'leaf_spine': {'workers': 16, 'hosts_per_leaf': 4, 'spines': 4}},
+        {'fat_tree': {'workers': 16}},
+        {'dragonfly': {'workers': 16}},
     ],
-    ids=['wired hosts', 'longer route'],
 )
-def test_other_messages_wait_for_the_repair(run, options):
-    cluster = dict(options)
-    failed = run({'links': cluster.pop('links'), 'at': '0 s', 'until': '60 s'}, **cluster)
-    assert seconds(failed) > 60
+def test_cables_of_different_lengths_change_no_route(run, topology):
+    def routes(latency):
+        cluster = {'topology': topology, 'routing': 'ecmp', 'link': {'latency': latency}}
+        return run(collective={'algorithm': 'direct'}, **cluster).table('routes')
+
+    assert routes({'uniform': {'low': '4.99 us', 'high': '5.01 us'}}).equals(routes('5 us'))
+
+
+def test_directly_wired_hosts_wait_for_the_repair(run):
+    fault = {'links': '1-2', 'at': '0 s', 'until': '60 s'}
+    assert seconds(run(fault, topology={'ring': {'workers': 4}})) > 60
