@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Iterator, Mapping
-from contextlib import contextmanager
+from contextlib import contextmanager, suppress
 from contextvars import ContextVar
 from dataclasses import replace
 from functools import cached_property
@@ -24,7 +24,8 @@ from bosphorus.simulator.cluster.networking.tcp import TcpModel
 from bosphorus.simulator.cluster.selectors import links_named, nodes_named
 from bosphorus.simulator.collectives.pipelined import link_efficiencies
 from bosphorus.simulator.collectives.tuning import nvls_gain
-from bosphorus.simulator.diagnostics.errors import TopologyError
+from bosphorus.simulator.diagnostics.errors import BosphorusError, TopologyError
+from bosphorus.simulator.diagnostics.notices import collect_warnings
 from bosphorus.simulator.host.memory import expect_old_garbage
 from bosphorus.simulator.keys.schema import Cluster
 from bosphorus.simulator.seeds import Seeds
@@ -136,8 +137,9 @@ def build_graph(cluster: Cluster, seeds: Seeds) -> nx.Graph[int]:
 def build_network(cluster: Cluster, graph: nx.Graph[int], seeds: Seeds) -> Network:
     """Build the network links from the `cluster` section.
 
-    Each link's properties are sampled first. Edge attributes, upload bandwidths, overrides,
-    `scale` and the efficiencies of a GPU preset or profile are then applied in that order.
+    Each link's properties are sampled first. Edge attributes, upload bandwidths, overrides, the
+    means of traces, `scale` and the efficiencies of a GPU preset or profile are then applied in
+    that order.
 
     Raises
     ------
@@ -176,6 +178,9 @@ def build_network(cluster: Cluster, graph: nx.Graph[int], seeds: Seeds) -> Netwo
                 column = quantity.removeprefix('message_')
                 rng = seeds.stream('override', link=name, quantity=column)
                 columns[quantity][chosen] = sample_values(value, rng, len(chosen))
+    traced = _traced_bandwidths(cluster, graph, network)
+    network.bandwidth[[*traced]] = [*traced.values()]
+    network = replace(network, given_bandwidth=network.bandwidth.copy())
     if cluster.scale is not None:
         scaled = links_between_machines(network)
         network.bandwidth[scaled] *= cluster.scale.bandwidth
@@ -195,6 +200,21 @@ def build_network(cluster: Cluster, graph: nx.Graph[int], seeds: Seeds) -> Netwo
         measured_efficiency=between,
         measured_intra_node_efficiency=within,
     )
+
+
+def _traced_bandwidths(
+    cluster: Cluster, graph: nx.Graph[int], network: Network
+) -> dict[int, float]:
+    """Return the mean bandwidth of each link that follows a trace, or the lowest of several."""
+    rates: dict[int, float] = {}
+    for fault in cluster.faults:
+        if (mean_bandwidths := fault.properties.mean_bandwidths) is None:
+            continue
+        # The fault's own check reports a bad file, with the fault's position in the scenario.
+        with suppress(BosphorusError), collect_warnings(propagate=False):
+            for link, rate in mean_bandwidths(graph, network, **fault.options).items():
+                rates[link] = min(rate, rates.get(link, rate))
+    return rates
 
 
 def _measured_nvlink_efficiency(cluster: Cluster, network: Network) -> float | None:

@@ -91,6 +91,7 @@ def write_run(
         if name == 'links':
             seconds = (summary or {}).get('simulated_seconds') or 0
             defaults['capacity_bytes'] = np.multiply(rows['bandwidth_bps'], seconds / 8)
+            defaults['lowest_bps'] = rows['bandwidth_bps']
         write_table(folder, name, {**defaults, **rows})
     return folder
 

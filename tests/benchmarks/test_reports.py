@@ -105,7 +105,7 @@ def tables(seed):
             'latency_ns': np.full(2 * hosts, 50_000), 'bytes': np.full(2 * hosts, 1e8),
             'messages': np.full(2 * hosts, 10_000), 'busy_ns': np.full(2 * hosts, 10**10),
             'other_bytes': np.zeros(2 * hosts),
-            'capacity_bytes': np.full(2 * hosts, 1e11),
+            'capacity_bytes': np.full(2 * hosts, 1e11), 'lowest_bps': np.full(2 * hosts, 1e9),
         },
         'nodes': {
             'node': np.arange(hosts + 1), 'kind': ['host'] * hosts + ['switch'],

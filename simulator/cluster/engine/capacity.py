@@ -24,6 +24,7 @@ class Capacity:
         self._bandwidth: Floats = links['bandwidth'].copy()
         self._since = np.zeros(len(links))
         self._earlier = np.zeros(len(links))
+        self._lowest = np.full(len(links), np.inf)
         self._keeps_history = keeps_history
         self._initial_rate = _payload_rate(links)
         self._history: dict[int, array[float]] = defaultdict(lambda: array('d'))  # time, rate
@@ -31,6 +32,8 @@ class Capacity:
     def link_changed(self, now: float, link: int) -> None:
         """Read the new state of *link*."""
         self._earlier[link] += self._bandwidth[link] * (now - self._since[link])
+        if now > self._since[link]:
+            self._lowest[link] = min(self._lowest[link], self._bandwidth[link])
         self._since[link] = now
         self._bandwidth[link] = self._links['bandwidth'][link]
         if self._keeps_history:
@@ -42,6 +45,10 @@ class Capacity:
         An outage counts as idle time. Otherwise, the link of a crashed host could be the fullest.
         """
         return self._earlier + self._bandwidth * (now - self._since)
+
+    def lowest(self) -> Floats:
+        """Return the lowest bandwidth that each link has had."""
+        return np.minimum(self._lowest, self._bandwidth)
 
     def per_bin(self, link: int, edges: Floats) -> Floats:
         """Return the payload that *link* could carry between the times *edges*, while it was up."""

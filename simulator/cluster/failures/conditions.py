@@ -27,6 +27,9 @@ class Condition:
         Maps the value without faults and the effects of the active faults to the current value.
     write : callable
         Called with a link or device and its value, when that has changed.
+    given : array, optional
+        The values that became *nominal* through factors such as `cluster.scale`. The same factors
+        apply to profiles.
     """
 
     def __init__(
@@ -35,12 +38,14 @@ class Condition:
         nominal: NDArray[np.float64],
         combine: Callable[[float, Sequence[float]], float],
         write: Callable[[int, float], None],
+        given: NDArray[np.float64] | None = None,
     ):
         self._transitions = transitions
         self._nominal = nominal
         self._combine = combine
         self._write = write
-        self._profiled: dict[int, float] = {}
+        self._given = nominal if given is None else given
+        self._profiled = defaultdict[int, dict[object, float]](dict)  # by target and profile
         self._written: dict[int, float] = {}
         self._effects = defaultdict[int, list[float]](list)  # sorted: order affects rounding
 
@@ -54,15 +59,17 @@ class Condition:
         self._effects[target].remove(effect)
         self._transitions.defer(partial(self.update, target))
 
-    def set_profiled(self, target: int, value: float) -> None:
-        """Set the value that a link or device has without faults."""
-        self._profiled[target] = value
+    def set_profiled(self, target: int, value: float, profile: object = None) -> None:
+        """Set the value that a *profile* gives a link or device. The lowest of several applies."""
+        factor = float(self._nominal[target] / self._given[target])
+        self._profiled[target][profile] = factor * value
         self._transitions.defer(partial(self.update, target))
 
     def update(self, target: int) -> None:
         """Pass the current value of a link or device to the fabric."""
         nominal = float(self._nominal[target])
-        value = self._combine(self._profiled.get(target, nominal), self._effects[target])
+        usual = min(self._profiled[target].values(), default=nominal)
+        value = self._combine(usual, self._effects[target])
         if value != self._written.get(target, nominal):
             self._written[target] = value
             self._write(target, value)
@@ -92,6 +99,7 @@ class Conditions:
             network.bandwidth,
             _slowed_rate,
             lambda link, rate: fabric.set_bandwidth(clock.now, link, rate),
+            network.given_bandwidth,
         )
         self.loss = Condition(transitions, network.loss, _combined_loss, fabric.set_loss)
 

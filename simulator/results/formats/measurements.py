@@ -38,6 +38,7 @@ ADDED: Final = {
     'client_seconds_to_target': 12,
     'client_seconds_to_client_target': 12,
     'wasted_time_share': 12,
+    'links.lowest_bps': 13,
 }
 """The first format that has a table, a ``table.column``, or a metric or other key of the summary.
 

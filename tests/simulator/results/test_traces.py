@@ -33,7 +33,7 @@ def test_tables_have_the_documented_columns():
         'quorums': 'time_ns step node kind source byzantine',
         'critical': 'step kind operation source target waited_for start_ns end_ns',
         'links': 'link source target bandwidth_bps latency_ns bytes messages busy_ns '
-        'capacity_bytes other_bytes',
+        'capacity_bytes other_bytes lowest_bps',
         'routes': 'source target hop link',
         'reroutes': 'time_ns source target hop link',
         'nodes': 'node kind role x y name',

@@ -148,11 +148,13 @@ def assert_follows(messages, *trace):
     np.testing.assert_allclose(messages.delivered_ns / 1e9, expected, atol=1e-6)
 
 
-def test_transfers_take_the_integral_of_a_bandwidth_trace_without_a_header():
+@pytest.mark.parametrize('start', [0, 1000])
+def test_transfers_take_the_integral_of_a_bandwidth_trace(start):
     rng = np.random.default_rng(1)
     times = np.append(0, np.cumsum(rng.uniform(0.1, 1, 9)))
     rates = rng.uniform(0.5, 5, 10) * (np.arange(10) != 4)
-    np.savetxt('bus', np.column_stack([times, rates]), '%.12f', '\t')
+    rows = np.column_stack([start + times, rates])
+    np.savetxt('bus', rows, '%.12f', '\t', header='time\tbandwidth', comments='')
     faults = [{'bandwidth_trace': {'path': 'bus', 'unit': 'Mb/s'}}]
     messages = run(faults, learning=MEGABYTE).table('messages')
     assert_follows(messages, times, rates * 125_000, 2 * times[-1] - times[-2])
@@ -171,17 +173,60 @@ def test_each_device_of_a_table_follows_its_own_bandwidths():
     ('text', 'options', 'error'),
     [
         ('time,bandwidth\n0,5\n', {}, ':2: The bandwidth 5 has no unit'),
-        ('time,bandwidth\n3,5 Mb/s\n', {}, ':2: Expected the times to start at 0 s, found 3 s'),
         ('time,bandwidth\n0,-5 Mb/s\n', {}, ':2: bandwidth: Expected a rate greater than 0'),
         ('time,bandwidth\n0,0 Mb/s\n', {}, 'always 0'),
         ('time,bandwidth\n0,1 Mb/s\n0,2 Mb/s\n', {}, ':3: The time 0 s has two bandwidths'),
         ('time,bandwidth\n0,1 Mb/s\n9,2 Mb/s\n', {'period': '9 s'}, 'Increase `period`'),
         ('time,bandwidth (kb/s)\n0,1\n', {'unit': 'Mb/s'}, 'another unit'),
         ('device,time,bandwidth\n0,0,1 Mb/s\n', {'devices': 1}, 'Remove that column'),
-        ('0,0,1\n0,1,2\n', {'unit': 'Mb/s'}, '3 columns and no header'),
+        ('0\t1\n1\t4\n', {'unit': 'Mb/s'}, 'no header.*Pensieve'),
     ],
 )
 def test_a_bad_bandwidth_trace_is_rejected(text, options, error):
     Path('rates.csv').write_text(text)
     with pytest.raises(bosphorus.BosphorusError, match=error):
         run([{'bandwidth_trace': {'path': 'rates.csv', **options}}])
+
+
+def traced(text, topology, algorithm='broadcast', **cluster):
+    """Return the scenario of a collective of 4 MB whose devices follow the trace *text*."""
+    Path('rates.csv').write_text(text)
+    faults = [{'bandwidth_trace': {'path': 'rates.csv'}}]
+    cluster |= {'link': {'latency': '0 s'}, 'transport': 'ideal', 'faults': faults}
+    training = {'collective': {'algorithm': algorithm, 'bytes': '4 MB'}}
+    return {'cluster': {'topology': topology, **cluster}, 'training': training}
+
+
+def seconds(scenario):
+    return bosphorus.run(scenario, progress=False).runs[0].summary['simulated_seconds']
+
+
+@pytest.mark.parametrize('scale', [0.5, 1, 2])
+def test_scale_applies_to_traced_rates(scale):
+    rates = 'time,bandwidth (Mb/s)\n0,1\n1,3\n'
+    scenario = traced(rates, {'star': {'workers': 2}}, scale={'bandwidth': scale})
+    assert seconds(scenario) == pytest.approx(16 / scale)
+
+
+@pytest.mark.parametrize('slow', range(4))
+def test_a_link_between_two_traced_hosts_has_the_lower_rate(slow):
+    rows = ''.join(f'{device},0,{1 if device == slow else 100}\n' for device in range(4))
+    scenario = traced('device,time,bandwidth (MB/s)\n' + rows, {'ring': {'workers': 4}}, 'ring')
+    assert seconds(scenario) == pytest.approx(2 * 3 / 4 * 4, rel=0.02)
+
+
+def test_a_trace_of_the_gpus_of_a_node_is_rejected():
+    nodes = {'gpu_nodes': {'workers': 4, 'gpus_per_node': 2}}
+    with pytest.raises(bosphorus.ScenarioError, match='inside a GPU node'):
+        seconds(traced('time,bandwidth\n0,10 Gb/s\n', nodes, device='A100'))
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize('rows', ['0,2\n', '0,1\n0.5,3\n', '0,0.1\n20,20\n21,20\n'])
+def test_the_time_on_a_traced_link_counts_as_bandwidth(rows):
+    Path('rates.csv').write_text('time,bandwidth (Mb/s)\n' + rows)
+    faults = [{'bandwidth_trace': {'path': 'rates.csv'}}]
+    cluster = {'topology': STAR, 'link': {'latency': '20 ms'}, 'faults': faults}
+    causes = run(faults, learning=MEGABYTE, rounds=4, cluster=cluster).time_by_cause().iloc[0]
+    assert causes['bandwidth'] > 4
+    assert causes['latency'] < 0.1 * causes['bandwidth']
