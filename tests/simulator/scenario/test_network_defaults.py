@@ -7,11 +7,13 @@ from click.testing import CliRunner
 
 import bosphorus
 from bosphorus.analysis.report.sections.setup import describe_setup
+from bosphorus.simulator.assembly.predictions import predict_metrics
 from bosphorus.simulator.cli import main
 from bosphorus.simulator.diagnostics.errors import ScenarioError
 from bosphorus.simulator.scenario import RunSpec, load, load_text
 from bosphorus.simulator.scenario.reading.trials import with_trial_values
 from bosphorus.simulator.scenario.tools.changes import changed_runs
+from bosphorus.simulator.training.basics.prediction.approximate import Approximate
 
 LEARNING = {
     'data': 'iris',
@@ -28,6 +30,10 @@ TEXTBOOK, SOCKETS, GLOO = ('ideal', 'lockstep'), ('tcp', 'eager'), ('tcp', 'rend
 def star(latency='10 ms', *, workers=4, **cluster):
     link = {'bandwidth': '100 Mb/s', 'latency': latency}
     return {'topology': {'star': {'workers': workers}}, 'link': link, **cluster}
+
+
+def fast(bandwidth, latency='50 us', **cluster):
+    return star(**cluster) | {'link': {'bandwidth': bandwidth, 'latency': latency}}
 
 
 def gpus(bandwidth, workers=16, **options):
@@ -110,23 +116,24 @@ def test_gpu_machines_on_ethernet_send_through_one_card(tmp_path):
 @pytest.mark.parametrize(
     ('cluster', 'expected'),
     [
-        (star('0.49 ms'), TEXTBOOK),
+        (star('0 s'), SOCKETS),
+        (star('0.49 ms'), SOCKETS),
         (star('0.5 ms'), SOCKETS),
-        (star('50 us', overrides={'links': {'0-4': {'latency': '1 ms'}}}), SOCKETS),
-        (star('50 us', scale={'latency': 10}), SOCKETS),
-        (star({'uniform': {'low': '1 ms', 'high': '2 ms'}}), SOCKETS),
         (star('50 us', transport='tcp'), SOCKETS),
         (star(transport='ideal'), TEXTBOOK),
         (star(messaging='rendezvous'), GLOO),
         (star(sharing='fifo'), ('tcp', 'lockstep')),
         (star(device={'reduce': '1 GB/s'}), ('tcp', 'lockstep')),
         (star(overrides={'devices': {'0': {'reduce': '1 GB/s'}}}), ('tcp', 'lockstep')),
-        (star(in_network_reduction=True), TEXTBOOK),
+        (star(in_network_reduction=True, transport='ideal'), TEXTBOOK),
         (star(faults=[{'other_job': {'nodes': [0, 1], 'bytes': '1 MB'}}]), SOCKETS),
-        (star(faults=[{'other_job': {'nodes': [0, 4], 'bytes': '1 MB'}}]), TEXTBOOK),
+        (fast('100 Gb/s'), SOCKETS),
+        (fast('1 PB/s', '0 s'), SOCKETS),
+        (fast('100 Gb/s') | {'topology': {'tree': {'workers': 8, 'oversubscription': 1}}}, SOCKETS),
+        ({'topology': {'wide_area': {'workers': 4}}, 'link': {'bandwidth': '400 Gb/s'}}, SOCKETS),
     ],
 )
-def test_the_links_choose_the_transport_and_messaging_follows(cluster, expected):
+def test_a_network_uses_tcp_and_messaging_follows(cluster, expected):
     assert stacks(collective(cluster)) == [expected]
     assert stack_of(RunSpec.of(collective(cluster))) == expected
 
@@ -136,7 +143,7 @@ def test_the_links_choose_the_transport_and_messaging_follows(cluster, expected)
     [
         (trained(star()), [GLOO]),
         (trained(star(), {'ddp': {'algorithm': 'ring', 'buckets': 1}}), [GLOO]),
-        (trained(star('50 us')), [TEXTBOOK]),
+        (trained(star('50 us')), [GLOO]),
         (trained(star(device='A100')), [SOCKETS]),
         (trained(star(), variants={'a': {}, 'b': {'training': 'all_reduce'}}), [GLOO, SOCKETS]),
         (trained(star(), 'all_reduce', vary={'training': ['ddp', 'all_reduce']}), [GLOO, SOCKETS]),
@@ -155,21 +162,78 @@ def test_only_ddp_without_gpus_is_gloo(scenario, expected):
     ('vary', 'expected'),
     [
         ({LATENCY: ['0.1 ms', '50 ms']}, [SOCKETS] * 2),
-        ({'cluster.sharing': ['fair', 'fifo']}, [('tcp', 'lockstep')] * 2),
-        ({'cluster.in_network_reduction': [False, True]}, [TEXTBOOK] * 2),
+        ({BANDWIDTH: ['1 Gb/s', '10 Gb/s', '100 Gb/s']}, [SOCKETS] * 3),
+        ({'cluster.sharing': ['fair', 'fifo']}, [SOCKETS, ('tcp', 'lockstep')]),
         ({'cluster.transport': ['ideal', 'tcp']}, [TEXTBOOK, SOCKETS]),
     ],
 )
-def test_all_runs_of_a_study_get_the_same_default(vary, expected):
+def test_each_run_of_a_study_gets_its_own_default(vary, expected):
     assert stacks(collective(star(), vary=vary)) == expected
 
 
-def test_seeds_that_sample_only_short_links_get_tcp_with_the_others():
-    latency = {'choice': {'values': ['0.1 ms', '1 ms'], 'weights': [3, 1]}}
-    scenario = collective(star(latency, workers=2))
-    alone = {stacks(scenario | {'seed': seed})[0] for seed in range(8)}
-    assert alone == {TEXTBOOK, SOCKETS}
-    assert stacks(scenario | {'vary': {'seed': [*range(8)]}}) == [SOCKETS] * 8
+@pytest.mark.parametrize(
+    'setting',
+    [
+        {'in_network_reduction': True},
+        {'faults': [{'other_job': {'nodes': [0, 4], 'bytes': '1 MB'}}]},
+    ],
+)
+def test_a_setting_that_needs_the_ideal_transport_is_rejected_with_that_line(setting):
+    with pytest.raises(ScenarioError, match='transport: ideal'):
+        specs_of(collective(star(**setting), 'auto'))
+
+
+RDMA_NODES = gpus('400 Gb/s')
+
+
+@pytest.mark.parametrize(
+    ('cluster', 'sections'),
+    [
+        (fast('101 Gb/s'), {}),
+        (fast('100 Gb/s', scale={'bandwidth': 2}), {}),
+        (star(overrides={'links': {'0-4': {'bandwidth': '400 Gb/s'}}}), {}),
+        (star(), {'vary': {BANDWIDTH: ['100 Gb/s', '400 Gb/s']}}),
+        (star(), {'search': {'over': {BANDWIDTH: ['1 Gb/s', '400 Gb/s']}}}),
+        (RDMA_NODES | {'link': {'bandwidth': '400 Gb/s', 'latency': '0.5 ms'}}, {}),
+        (RDMA_NODES | {'scale': {'latency': 1000}}, {}),
+        (RDMA_NODES, {'search': {'over': {LATENCY: ['5 us', '5 ms']}}}),
+    ],
+)
+def test_links_that_fit_both_tcp_and_rdma_need_a_transport(cluster, sections):
+    with pytest.raises(ScenarioError, match='transport: ideal'):
+        specs_of(trained(cluster, **sections))
+    for transport in 'tcp', 'ideal':
+        stated = trained(cluster | {'transport': transport}, **sections)
+        assert {stack[0] for stack in stacks(stated)} == {transport}
+
+
+def test_fast_links_in_a_topology_file_need_a_transport(tmp_path):
+    path = tmp_path / 'links.csv'
+    path.write_text('source,target,bandwidth\n0,1,400 Gb/s\n', 'utf-8')
+    with pytest.raises(ScenarioError, match='above 100 Gb/s'):
+        specs_of(collective({'topology': {'file': {'path': str(path)}}}))
+
+
+def test_sites_with_fast_cards_use_tcp_between_them():
+    sites = {'multi_site': {'sites': 2, 'gpus_per_site': 8, 'wan_latency': '20 ms'}}
+    assert stacks(collective(RDMA_NODES | {'topology': sites}, 'auto')) == [SOCKETS]
+
+
+def test_links_without_latency_get_no_warning_about_the_rate_of_tcp():
+    [free], [real] = (specs_of(collective(fast('100 Gb/s', delay))) for delay in ('0 s', '5 us'))
+    assert not free.warnings
+    assert 'TCP can reach' in str(real.warnings)
+
+
+@pytest.mark.parametrize('algorithm', ['ring', 'butterfly', 'halving_doubling'])
+@pytest.mark.parametrize(('size', 'repeat'), [('1 MB', 1), ('1 MB', 20), ('100 MB', 1)])
+def test_a_collective_on_short_links_has_an_approximate_time(tmp_path, algorithm, size, repeat):
+    scenario = collective({'topology': {'star': {'workers': 8}}}, algorithm, size)
+    scenario['training']['collective']['repeat'] = repeat
+    [spec] = specs_of(scenario)
+    predicted = predict_metrics(spec.scenario)['collective_seconds']
+    assert isinstance(predicted, Approximate)
+    assert [repeat * predicted] == pytest.approx(seconds(scenario, tmp_path), rel=0.1)
 
 
 def test_trials_and_what_if_runs_keep_the_default():
@@ -216,9 +280,9 @@ def test_a_study_across_two_kinds_of_gpu_network_is_rejected(rates):
     assert stacks(collective(gpus('1 Gb/s', 8), 'auto', vary=vary)) == [TEXTBOOK] * 2
 
 
-def test_one_machine_of_a_scaling_study_gets_the_network_of_the_others():
+def test_a_scaling_study_may_start_with_one_machine():
     vary = {'cluster.topology.gpu_nodes.workers': [8, 16]}
-    assert stacks(collective(gpus('25 Gb/s'), 'auto', vary=vary)) == [SOCKETS] * 2
+    assert stacks(collective(gpus('25 Gb/s'), 'auto', vary=vary)) == [TEXTBOOK, SOCKETS]
 
 
 @pytest.mark.slow
