@@ -45,8 +45,8 @@ VARIANTS = {
 def scenario_of(name, variant, *, stated=True):
     """Return the scenario of a variant in the setting *name*, on the links of `control.csv`.
 
-    A *stated* network has the measured goodput and the ideal transport, which the quickstart gets
-    without dilation. Otherwise it has the nominal rate and the default, which is TCP.
+    A *stated* network has the measured goodput and the ideal transport. Otherwise it has the
+    nominal rate and the default, which is TCP.
     """
     setting = settings.SETTINGS[name]
     [control] = pd.read_csv(FOLDER / 'control.csv').itertuples()

@@ -59,7 +59,7 @@ def test_the_measured_setting_is_the_shipped_quickstart():
         'latency': f'{1e6 * settings.LINK_LATENCY:g} us',
     }
     device = {'speed': f'{settings.SETTINGS["quickstart"].gflops:g} Gflop/s'}
-    del measured['cluster']['transport']  # the default on the quickstart's short links
+    del measured['cluster']['transport']  # it goes with the measured goodput
     assert shipped['cluster'] == measured['cluster'] | {'link': link, 'device': device}
     assert shipped['learning'] == measured['learning']
     for variant in 'server', 'ring', 'gossip':
