@@ -21,7 +21,8 @@ FLIP_LAST = {'workers': {'nodes': [5], 'attack': 'sign_flip'}}
 
 
 def simulate(folder, method, problem, training, *, cluster=(), **sections):
-    cluster = {'link': {'bandwidth': f'{RATE} B/s', 'latency': '0 s'}, **dict(cluster)}
+    link = {'bandwidth': f'{RATE} B/s', 'latency': '0 s'}
+    cluster = {'link': link, 'transport': 'ideal', **dict(cluster)}
     learning = {'optimizer': {'sgd': {'lr': LR}}}
     with use_plugins([plugin_of(method)]):
         return Run(

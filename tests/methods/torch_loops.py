@@ -295,6 +295,7 @@ def _cluster(servers):
     return {
         'topology': {'star': {'workers': len(SIZES), 'servers': servers}},
         'link': {'bandwidth': f'{BANDWIDTH} B/s', 'latency': f'{LATENCY} s'},
+        'transport': 'ideal',
         'overrides': {
             'devices': {host: {'speed': f'{SPEEDS[host]} flop/s'} for host in range(hosts)},
             'links': {f'{SERVER}-{hosts}': {'bandwidth': '1000 TB/s'}} if servers else {},

@@ -38,6 +38,7 @@ def timed_cluster(problem, *, gradient, transfer):
     return {
         'device': {'speed': f'{flop_count / gradient} flop/s'},
         'link': {'bandwidth': f'{problem.model_bytes / transfer} B/s', 'latency': '1 us'},
+        'transport': 'ideal',
     }
 
 

@@ -66,6 +66,7 @@ def generate(seed, without=()):
             'step_time': f'{scale("computing"):f} ms',
             'speed': f'{0.3 / scale("aggregation"):f} Gflop/s',
         },
+        'transport': 'ideal',  # links without the cause `bandwidth` exceed 100 Gb/s
     }
     slow_node = {'slow_nodes': {'nodes': [random.randrange(4)], 'factor': random.uniform(2, 8)}}
     stragglers = random.choice(['none', slow_node, slow_node, {'lognormal': {'sigma': 0.7}}])

@@ -116,7 +116,7 @@ def test_a_slow_worker_counts_in_full_under_overlap(tmp_path):
 @pytest.mark.parametrize('training', ['all_reduce', 'ddp'])
 @pytest.mark.parametrize('per_step', [{'delay': f'{2 * STEP} s'}, {'factor': 3}])
 def test_stragglers_on_all_devices_are_not_computing(tmp_path, training, per_step):
-    cluster = star(4, '10 Tb/s', stragglers={'per_step': per_step})
+    cluster = star(4, '10 Tb/s', transport='ideal', stragglers={'per_step': per_step})
     seconds = causes(
         simulate(tmp_path, cluster, learning=RESNET, training=training, stop={'rounds': 3})
     )
@@ -453,7 +453,7 @@ def test_a_slow_gpu_without_a_barrier_costs_at_most_its_own_worker(tmp_path):
     ['exponential', {'lognormal': {'sigma': 1}}, {'per_step': {'factor': EXPONENTIAL}}],
 )
 def test_computing_is_the_nominal_step_under_random_stragglers(tmp_path, stragglers, rounds):
-    cluster = star(8, '10 Tb/s', stragglers=stragglers)
+    cluster = star(8, '10 Tb/s', transport='ideal', stragglers=stragglers)
     learning = {'simulate_as': {'parameters': 1000}}
     results = simulate(
         tmp_path, cluster, learning=learning, training='all_reduce', stop={'rounds': rounds}

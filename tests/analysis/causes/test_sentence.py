@@ -73,6 +73,7 @@ def simulate(tmp_path):
                 'topology': {'star': {'workers': 8, 'servers': 1}},
                 'link': {'bandwidth': bandwidth, 'latency': latency},
                 'device': {'step_time': f'{STEP} s'},
+                'transport': 'ideal',
                 **(cluster or {}),
             },
             'learning': LEARNING,

@@ -20,6 +20,7 @@ def simulate(tmp_path):
             'cluster': {
                 'topology': {'star': {'workers': 2}},
                 'link': {'bandwidth': '100 MB/s', 'latency': '0 s'},
+                'transport': 'ideal',
                 'faults': faults,
                 **cluster,
             },

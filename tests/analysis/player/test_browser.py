@@ -61,7 +61,11 @@ def test_player_opens_at_the_time_in_the_url(seen):
 @pytest.mark.slow
 def test_a_worker_exchanges_sums_with_the_switches(drive, tmp_path):
     scenario = {
-        'cluster': {'topology': {'star': {'workers': 3}}, 'in_network_reduction': True},
+        'cluster': {
+            'topology': {'star': {'workers': 3}},
+            'in_network_reduction': True,
+            'transport': 'ideal',
+        },
         'training': {'collective': {'algorithm': 'auto', 'bytes': '100 MB'}},
     }
     runs = bosphorus.run(scenario, out=tmp_path, progress=False).runs

@@ -213,7 +213,9 @@ def test_uploads_leave_out_retransmissions(run):
 
 
 def test_the_uploads_of_collectives_leave_out_retransmissions(run):
-    curve = run({'training': 'all_reduce', 'cluster.link.message_loss': 0.1}).curves('test_loss')
+    # In lockstep, no rank has started its next round when a round is evaluated.
+    changes = {'cluster.link.message_loss': 0.1, 'cluster.transport': 'ideal'}
+    curve = run({'training': 'all_reduce', **changes}).curves('test_loss')
     per_round = 4 * PARAMETERS * 2 * (WORKERS - 1)
     np.testing.assert_allclose(curve['bytes_up'], per_round * np.arange(5))
     assert curve['bytes'].iloc[-1] > 1.1 * curve['bytes_up'].iloc[-1]

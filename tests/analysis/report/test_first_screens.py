@@ -144,6 +144,7 @@ def test_congestion_shows_in_the_tail_latency_although_the_close_up_misses_it(ru
             'device': 'V100',
             'link': {'bandwidth': '100 Gb/s'},
             'stragglers': {'lognormal': {'sigma': 0.1}},
+            'transport': 'ideal',
         },
         learning={'simulate_as': 'resnet50'},
         variants={'quiet': {}, 'congested': {'cluster': {'faults': [fault]}}},

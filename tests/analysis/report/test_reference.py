@@ -15,7 +15,7 @@ pytestmark = pytest.mark.slow
 
 # A ring of 4 sends 1.5 MB per link, which takes 120 ms and 12 ms.
 RING = """
-cluster: {topology: {star: {workers: 4}}, link: {latency: 0 s}}
+cluster: {topology: {star: {workers: 4}}, link: {latency: 0 s}, transport: ideal}
 training: {collective: {algorithm: ring, bytes: 1 MB}}
 vary: {cluster.link.bandwidth: [100 Mb/s, 1 Gb/s]}
 compare: {by: time_per_call, reference: measured.csv}
@@ -266,6 +266,7 @@ def test_a_time_for_one_call_is_compared_with_that_call():
     cluster:
       topology: {star: {workers: 4}}
       link: {latency: 0 s, bandwidth: 100 Mb/s}
+      transport: ideal
       faults: [{slow_link: {links: 0-4, factor: 2, at: 360 ms}}]
     training: {collective: {algorithm: ring, bytes: 1 MB, repeat: 5}}
     compare: {reference: measured.csv}

@@ -248,6 +248,7 @@ def validator():
         cluster = {
             'link': {'bandwidth': '500 Mb/s', 'upload': '110 Mb/s'},
             'device': {'step_time': '40 s'},
+            'transport': 'ideal',
             'overrides': {
                 'links': {'20-21': {'bandwidth': bandwidth}, '20>21': {'bandwidth': bandwidth}}
             },

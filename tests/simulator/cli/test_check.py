@@ -14,6 +14,7 @@ STUDY = """\
 cluster:
   topology: {star: {workers: 8}}
   link: {bandwidth: 10 Gb/s, latency: 50 us}
+  transport: ideal
 training: {collective: {algorithm: ring, bytes: 100 MB}}
 vary: {training.collective.bytes: [1 kB, 100 MB]}
 """
@@ -239,6 +240,7 @@ def test_a_missing_model_names_the_run_that_produces_it(study):
     assert [note.replace(f'{Path.cwd()}/', '') for note in notes] == [
         f'note: learning.start: runs/pre-training {missing}. Run first.yaml first.',
         f'note: learning.distillation.teacher: runs/other {missing}. {remedy}',
+        'note: Assumed network: TCP, as with MPI or sockets.',
     ]
 
 

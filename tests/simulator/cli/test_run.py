@@ -25,6 +25,7 @@ name: small
 cluster:
   topology: {star: {workers: 4}}
   link: {bandwidth: 1 Gb/s, latency: 50 us}
+  transport: ideal
 training: {collective: {algorithm: ring, bytes: 1 MB}}
 variants:
   ring: {}

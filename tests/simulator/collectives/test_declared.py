@@ -47,7 +47,11 @@ def run(tmp_path):
         link = {'bandwidth': '1 MB/s', 'latency': '0 s'}
         scenario = {
             'name': 'declared',
-            'cluster': {'topology': {'star': {'workers': workers}}, 'link': link},
+            'cluster': {
+                'topology': {'star': {'workers': workers}},
+                'link': link,
+                'transport': 'ideal',
+            },
             'training': {'collective': {'algorithm': algorithm, 'bytes': '1 MB'}},
         }
         if trains:

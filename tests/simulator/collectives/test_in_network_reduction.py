@@ -26,6 +26,7 @@ LEARNING = {
 
 def benchmark(topology=STAR, size='100 MB', algorithm='auto', *, sums=True, **cluster):
     link = {'bandwidth': '100 MB/s', 'latency': '0 s'}
+    cluster = {'transport': 'ideal', **cluster}
     return {
         'cluster': {'topology': topology, 'link': link, 'in_network_reduction': sums, **cluster},
         'training': {'collective': {'algorithm': algorithm, 'bytes': size}},

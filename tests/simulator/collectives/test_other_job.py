@@ -26,6 +26,7 @@ def job(nodes='2..3', size='100 MB', **options):
 def benchmark(*faults, topology=DUMBBELL, algorithm='ring', **cluster):
     """Return one all-reduce, which takes 1 s alone on the dumbbell."""
     link = {'bandwidth': '100 MB/s', 'latency': '0 s'}
+    cluster = {'transport': 'ideal', **cluster}
     return {
         'cluster': {'topology': topology, 'link': link, 'faults': list(faults), **cluster},
         'training': {'collective': {'algorithm': algorithm, 'bytes': '100 MB'}},

@@ -18,6 +18,7 @@ def run(tmp_path):
             'cluster': {
                 'topology': {'torus': torus},
                 'link': {'bandwidth': '1 GB/s', 'latency': '5 us'},
+                'transport': 'ideal',
             },
             'training': {'collective': {'algorithm': algorithm, 'bytes': '48 MB'}},
         }

@@ -34,6 +34,7 @@ def run(out, simulate_as, training='fedavg', device=None, **sections):
         'cluster': {
             'topology': {'star': {'workers': 2, 'servers': int(training == 'fedavg')}},
             'link': {'bandwidth': '10000 Gb/s', 'latency': '1 us'},
+            'transport': 'ideal',
             'device': device or {'speed': '1 Tflop/s'},
         },
         'learning': {'data': 'iris', 'model': 'mlp', 'optimizer': 'adam', 'batch_size': 2},

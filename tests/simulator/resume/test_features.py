@@ -54,7 +54,9 @@ SCENARIOS = {
         server(sync='asp'),
         cluster={'faults': {'other_job': {'nodes': '*', 'bytes': '50 kB', 'at': '1 rounds'}}},
     ),
-    'summing_switches': digits('ddp', cluster={**GPU_NODES, 'in_network_reduction': True}),
+    'summing_switches': digits(
+        'ddp', cluster={**GPU_NODES, 'in_network_reduction': True, 'transport': 'ideal'}
+    ),
     'krum_under_attack': digits(KRUM, adversary=attacked({'alie': {'z': 1.0}})),
     'worker_per_node': digits('ddp', cluster={**GPU_NODES, 'worker_per_node': True}),
     'compression_between_nodes': digits(

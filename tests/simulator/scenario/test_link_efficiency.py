@@ -14,7 +14,7 @@ CARD = 12.5e9
 
 def call(algorithm, device, topology):
     link = {'bandwidth': '100 Gb/s', 'latency': '0 s'}
-    cluster = {'topology': topology, 'device': device, 'link': link}
+    cluster = {'topology': topology, 'device': device, 'link': link, 'transport': 'ideal'}
     return summary_of(benchmark(algorithm, '4 GiB', cluster=cluster))['collective']
 
 

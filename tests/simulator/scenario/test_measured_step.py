@@ -12,6 +12,7 @@ stop: {rounds: 2}
 cluster:
   topology: {star: {workers: 2}}
   link: {bandwidth: 1000000000 Gb/s, latency: 0 s}
+  transport: ideal
 learning: {data: digits, model: mlp, optimizer: sgd, batch_size: 16}
 training: all_reduce
 """

@@ -17,6 +17,7 @@ cluster:
   topology: {star: {workers: 4, servers: 1}}
   link: {bandwidth: 10 Gb/s, latency: 0 s}
   device: {samples_per_second: 200}
+  transport: ideal
 learning: {simulate_as: vgg16, batch_size: 64}
 training: all_reduce
 """

@@ -28,6 +28,7 @@ SCENARIO = """
 cluster:
   topology: {star: {workers: 4096}}
   link: {bandwidth: 10 Gb/s, latency: 50 us}
+  transport: ideal
 training: {collective: {algorithm: ring, bytes: 100 MB}}
 record: {messages: false, spans: false}
 """

@@ -32,6 +32,7 @@ def costs(tmp_path):
             'cluster': {
                 'topology': {'star': {'workers': workers, 'servers': servers}},
                 'link': {'bandwidth': '1 GB/s', 'latency': '0 s'},
+                'transport': 'ideal',
                 **cluster,
             },
             'learning': {'simulate_as': large, 'batch_size': 4, **proxy},

@@ -96,6 +96,7 @@ def test_variants_over_two_numbers_get_lines_on_shared_axes(tmp_path):
         'cluster': {
             'topology': {'star': {'workers': 4}},
             'link': {'bandwidth': '1 MB/s', 'latency': '0 s'},
+            'transport': 'ideal',
         },
         'variants': {
             name: {'training': {'collective': {'algorithm': name}}}

@@ -31,6 +31,7 @@ CLUSTER = {
     'topology': {'star': {'workers': 4, 'servers': 1}},
     'link': {'bandwidth': '8 Mb/s', 'latency': '0 s'},
     'device': {'speed': '3 Gflop/s'},
+    'transport': 'ideal',
 }
 BASE = {
     'stop': {'rounds': 30},

@@ -56,7 +56,8 @@ def test_a_pretrained_model_shows_its_trained_parameters_and_no_path(make_study)
 
 def test_a_timing_only_study_names_no_dataset(tmp_path):
     results = run(tmp_path, learning={'simulate_as': 'resnet50'}, training='all_reduce')
-    assert describe_setup(results._study()) == 'timed as resnet50 · 7 workers · 1 seed'
+    expected = 'timed as resnet50 · 7 workers · TCP, as with MPI or sockets · 1 seed'
+    assert describe_setup(results._study()) == expected
 
 
 def test_the_chart_is_open_under_the_table(html):

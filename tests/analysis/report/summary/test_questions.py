@@ -136,7 +136,7 @@ def test_a_compressor_that_changes_the_pattern_is_the_caveat(simulate, algorithm
 
 def test_bandwidth_that_does_not_shorten_a_round_does_not_limit_it(simulate):
     study = simulate(
-        {'topology': {'star': {'workers': 16}}},
+        {'topology': {'star': {'workers': 16}}, 'transport': 'ideal'},
         learning=LINEAR | {'model': 'mlp'},
         training={'gossip': {'protocol': {'dpsgd': {'overlap': True}}, 'overlay': 'exponential'}},
         variants={'slow': {}, 'fast': {'cluster': {'link': {'bandwidth': '1000 Gb/s'}}}},

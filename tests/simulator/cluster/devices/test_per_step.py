@@ -281,6 +281,7 @@ RING = {
     'cluster': {
         'topology': {'star': {'workers': 4}},
         'link': {'bandwidth': '1 GB/s', 'latency': 0},
+        'transport': 'ideal',
     },
     'training': {'collective': {'algorithm': 'ring', 'bytes': '4 MB', 'repeat': 2}},
 }

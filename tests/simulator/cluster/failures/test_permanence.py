@@ -49,8 +49,12 @@ def send_once(node):
 def simulate(tmp_path):
     def run(*faults, stop=100, cluster=None, **sections):
         scenario = {
-            'cluster': {'topology': {'star': {'workers': 3}}, 'faults': list(faults)}
-            | (cluster or {}),
+            'cluster': {
+                'topology': {'star': {'workers': 3}},
+                'transport': 'ideal',
+                'faults': list(faults),
+                **(cluster or {}),
+            },
             'learning': {
                 'data': {'blobs': {'samples': 200}},
                 'model': 'linear',

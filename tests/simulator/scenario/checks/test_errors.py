@@ -11,6 +11,7 @@ name: study
 cluster:
   topology: {star: {workers: 8}}
   link: {bandwidth: 10 Gb/s, latency: 50 us}
+  transport: ideal
 training: {collective: {algorithm: ring, bytes: 100 MB}}
 """
 

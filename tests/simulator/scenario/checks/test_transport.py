@@ -160,7 +160,7 @@ def test_an_override_of_all_hosts_equals_the_general_setting(setting):
 )
 def test_settings_of_tcp_are_rejected_without_it(setting):
     with pytest.raises(ScenarioError, match=r'`cluster\.transport: tcp`'):
-        spec_of(f'topology: {{star: {{workers: 2}}}}, {setting}')
+        spec_of(f'topology: {{star: {{workers: 2}}}}, transport: ideal, {setting}')
 
 
 @pytest.mark.parametrize(

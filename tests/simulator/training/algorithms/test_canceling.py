@@ -19,6 +19,7 @@ def scenario(wait_for, *, late='cancel', workers=4, servers=1, rounds=12, option
             'topology': {'star': {'workers': workers, 'servers': servers}},
             'device': {'step_time': '1 s'},
             'stragglers': EXPONENTIAL,
+            'transport': 'ideal',
             **cluster,
         },
         'learning': {'simulate_as': {'parameters': 1000}},

@@ -63,7 +63,7 @@ def test_the_tables_keep_their_size_and_the_last_complete_close_up(simulate, cal
 
 
 def test_only_the_bins_have_a_transfer_that_never_finished(simulate):
-    run = simulate(stop={'time': '0.5 ms'})
+    run = simulate({'cluster.transport': 'ideal'}, stop={'time': '0.5 ms'})
     assert run.summary['bytes'] == 0
     assert run.summary['link_utilization'] == pytest.approx((0.5 - 0.2) / 0.5)
     assert not {'node_bytes_per_round', 'p99_message_latency'} & run.summary.keys()

@@ -18,6 +18,7 @@ def scenario(*, graph=GRAPH, method='critical_path', cluster=None, **options):
     world = {
         'topology': {'complete': {'workers': 4}},
         'link': {'bandwidth': '40 MB/s', 'latency': '0 s'},
+        'transport': 'ideal',
         'device': {'speed': SPEED},
         **(cluster or {}),
     }
