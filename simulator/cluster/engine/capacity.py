@@ -24,7 +24,7 @@ class Capacity:
         self._bandwidth: Floats = links['bandwidth'].copy()
         self._since = np.zeros(len(links))
         self._earlier = np.zeros(len(links))
-        self._lowest = np.full(len(links), np.inf)
+        self._lowest: Floats = np.full(len(links), np.inf)
         self._keeps_history = keeps_history
         self._initial_rate = _payload_rate(links)
         self._history: dict[int, array[float]] = defaultdict(lambda: array('d'))  # time, rate
@@ -48,7 +48,7 @@ class Capacity:
 
     def lowest(self) -> Floats:
         """Return the lowest bandwidth that each link has had."""
-        return np.minimum(self._lowest, self._bandwidth)
+        return self._lowest.clip(max=self._bandwidth)
 
     def per_bin(self, link: int, edges: Floats) -> Floats:
         """Return the payload that *link* could carry between the times *edges*, while it was up."""

@@ -233,7 +233,7 @@ def test_a_sweep_shares_its_changed_runs_and_keeps_its_own_results(capsys):
     )
     sets = [f'vary.{key}=[0.5, 5.0]', 'vary.seed=[1, 2]']
     results = bosphorus.run('sweep.yaml', sets=sets, what_if=True)
-    assert capsys.readouterr().err.startswith('what-if: 2 extra runs (iid_data)\n')
+    assert capsys.readouterr().err.splitlines()[1] == 'what-if: 2 extra runs (iid_data)'
     assert len(extra_runs()) == 2
     table, loaded = results.what_if(), bosphorus.load('runs/sweep')
     assert [*table] == ['change', 'variant', key, 'baseline', 'value']
