@@ -139,7 +139,9 @@ def test_two_percent_more_latency_change_a_synchronous_run_by_at_most_ten_percen
 def test_a_run_gives_the_same_result_alone_and_in_any_accepted_study(seed):
     rng = Random(seed)
     drawn = draw(seed)
-    faults = tuple(fault for fault in drawn.faults if fault.kind in ('slow_link', 'slow_device'))
+    # A fault that repeats would have millions of events in a variant with much longer links.
+    slowdowns = (fault for fault in drawn.faults if fault.kind in ('slow_link', 'slow_device'))
+    faults = tuple(replace(fault, is_random=False) for fault in slowdowns)
     scenario = on_default_network(replace(drawn, faults=faults, options=()), rng)
     [alone] = simulate(scenario | {'name': 'alone'})
     accepted = 0
