@@ -190,7 +190,8 @@ def test_json_is_one_object_on_stdout(place):
 def test_a_failed_run_reports_its_cause_and_the_others_continue(place):
     result = bosphorus('run', 'learning.yaml', '--no-report')
     assert result.exit_code == 1
-    warning, *ended = result.stderr.splitlines()
+    network, warning, *ended = result.stderr.splitlines()
+    assert 'Assumed network' in network
     assert 'crashes the server on device 3' in warning
     assert ended[0].startswith('from nothing: finished (3 rounds')
     assert re.search(r'failed: Device 3 crashed while holding shard 0 of the model', ended[1])

@@ -38,7 +38,8 @@ def html(swept, tmp_path_factory):
 
 def test_the_line_above_the_title_names_the_setup(html):
     above = html[html.index('<main>') : html.index('<h1>')]
-    assert 'data: 8×8 digits · model: linear · 7 workers · 2 seeds' in above
+    network = 'TCP, as with MPI or sockets'
+    assert f'data: 8×8 digits · model: linear · 7 workers · {network} · 2 seeds' in above
 
 
 def test_a_pretrained_model_shows_its_trained_parameters_and_no_path(make_study):
