@@ -178,7 +178,7 @@ def build_network(cluster: Cluster, graph: nx.Graph[int], seeds: Seeds) -> Netwo
                 column = quantity.removeprefix('message_')
                 rng = seeds.stream('override', link=name, quantity=column)
                 columns[quantity][chosen] = sample_values(value, rng, len(chosen))
-    traced = _traced_bandwidths(cluster, graph, network)
+    traced = traced_bandwidths(cluster, graph, network)
     network.bandwidth[[*traced]] = [*traced.values()]
     network = replace(network, given_bandwidth=network.bandwidth.copy())
     if cluster.scale is not None:
@@ -202,9 +202,7 @@ def build_network(cluster: Cluster, graph: nx.Graph[int], seeds: Seeds) -> Netwo
     )
 
 
-def _traced_bandwidths(
-    cluster: Cluster, graph: nx.Graph[int], network: Network
-) -> dict[int, float]:
+def traced_bandwidths(cluster: Cluster, graph: nx.Graph[int], network: Network) -> dict[int, float]:
     """Return the mean bandwidth of each link that follows a trace, or the lowest of several."""
     rates: dict[int, float] = {}
     for fault in cluster.faults:

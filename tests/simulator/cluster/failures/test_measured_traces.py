@@ -1,13 +1,16 @@
 """Availability and bandwidth traces, joined to a device table, as a user's scenario has them."""
 
+import json
 import pickle
 from pathlib import Path
 
 import numpy as np
 import pytest
+from click.testing import CliRunner
 
 import bosphorus
 from bosphorus.plugin import algorithm
+from bosphorus.simulator.cli import main
 from bosphorus.simulator.cluster.failures import availability
 
 pytestmark = pytest.mark.filterwarnings('ignore::bosphorus.BosphorusWarning')
@@ -213,6 +216,12 @@ def test_a_link_between_two_traced_hosts_has_the_lower_rate(slow):
     rows = ''.join(f'{device},0,{1 if device == slow else 100}\n' for device in range(4))
     scenario = traced('device,time,bandwidth (MB/s)\n' + rows, {'ring': {'workers': 4}}, 'ring')
     assert seconds(scenario) == pytest.approx(2 * 3 / 4 * 4, rel=0.02)
+
+
+def test_check_shows_the_mean_of_a_trace():
+    scenario = traced('time,bandwidth (Mb/s)\n0,1\n1,3\n', {'star': {'workers': 2}})
+    Path('study.yaml').write_text(json.dumps(scenario))
+    assert '2 Mb/s (mean of a trace)' in CliRunner().invoke(main, ['check', 'study.yaml']).stdout
 
 
 def test_a_trace_of_the_gpus_of_a_node_is_rejected():
