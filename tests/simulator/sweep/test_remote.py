@@ -82,7 +82,7 @@ def test_what_if_runs_are_executed_on_the_cluster(tmp_path, cluster, monkeypatch
     )  # nothing can run in this process
     link = {'bandwidth': '1 MB/s', 'latency': '0 s'}
     scenario = {
-        'cluster': {'topology': {'star': {'workers': 2}}, 'link': link},
+        'cluster': {'topology': {'star': {'workers': 2}}, 'link': link, 'transport': 'ideal'},
         'training': {'collective': {'algorithm': 'ring', 'bytes': '1 MB'}},
     }
     results = bosphorus.run(scenario, out=tmp_path, on=cluster.scheduler_address, what_if=True)
