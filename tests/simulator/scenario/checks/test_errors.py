@@ -11,7 +11,6 @@ name: study
 cluster:
   topology: {star: {workers: 8}}
   link: {bandwidth: 10 Gb/s, latency: 50 us}
-  transport: ideal
 training: {collective: {algorithm: ring, bytes: 100 MB}}
 """
 
@@ -146,7 +145,7 @@ def test_ring_prediction_matches_its_closed_form():
     """info.md: m = 8, 100 MB, 10 Gb/s, 50 us a link."""
     from bosphorus.simulator.scenario import load_text
 
-    [spec] = load_text(STUDY)
+    [spec] = load_text(STUDY, sets=['cluster.transport=ideal'])
     figures = predict_metrics(spec.scenario)
     assert figures['collective_seconds'] == pytest.approx(0.1414, rel=1e-9)
     assert figures['bytes'] == pytest.approx(1.4e9)
