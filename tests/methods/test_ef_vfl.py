@@ -93,7 +93,7 @@ def test_ef_vfl_matches_its_loop(tmp_path, batches, options):
     run.seconds += ROUNDS * (transfer_seconds(up) + transfer_seconds(down))
     run.assert_weights(loops.flat(net))
     run.assert_statistics(loops.statistics(net))
-    run.assert_test_loss([net.eval()])
+    run.assert_test_loss(net.eval())
     run.assert_costs()
     assert run.summary['samples'] == ROUNDS * BATCH
     assert not run.summary.get('warnings')
