@@ -78,6 +78,7 @@ class Shape:
             outputs=size,
             kept=size,
             scratch=self.tokens * (kind.query_size + kind.kv_size + kind.output_size),
+            attention_flops=2.0 * self.tokens * scores,
         )
 
     def feed_forward(self, units: int) -> tuple[Operator, ...]:

@@ -40,6 +40,8 @@ class Operator(NamedTuple):
         The number of bias parameters.
     flops : float
         FLOPs of the forward pass.
+    attention_flops : float
+        The part of *flops* that computes and applies attention scores, and so involves no weights.
     rows, columns : int
         The dimensions that can be split: inputs, and output units or heads.
     inputs, outputs : int
@@ -63,6 +65,7 @@ class Operator(NamedTuple):
     kept: int = 0
     scratch: int = 0
     scores: int = 0
+    attention_flops: float = 0.0
 
     @property
     def weights(self) -> int:

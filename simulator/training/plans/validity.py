@@ -11,6 +11,7 @@ from bosphorus.simulator.diagnostics.errors import PlacementError
 from bosphorus.simulator.learning.profiles.architecture import Architecture
 from bosphorus.simulator.training.basics.gpus.gpu_memory import peak_memory
 from bosphorus.simulator.training.basics.gpus.passes import (
+    WEIGHT,
     interleaving_error,
     pipeline_passes,
     schedule_of,
@@ -175,6 +176,12 @@ def _custom_schedule_error(plan: ParallelPlan) -> str:
         passes = pipeline_passes(plan)
     except PlacementError as error:
         return str(error)
+    if plan.recompute == 'full' and not plan.lora and WEIGHT in passes.kind:
+        return (
+            f'The schedule `{schedule_of(plan).name}` splits the backward pass. With `recompute: '
+            "full`, a postponed 'W' would have to keep or repeat the recomputation, which is not "
+            "simulated. Set `recompute: selective`, or use 'B' passes."
+        )
     if (passes.chunk % plan.pipeline == passes.stage).all():
         return ''
     return (

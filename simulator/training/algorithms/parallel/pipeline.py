@@ -26,13 +26,15 @@ from bosphorus.simulator.training.algorithms.workloads.repeated import Program
 from bosphorus.simulator.training.basics.gpus.passes import (
     KINDS,
     STORED,
+    INPUT,
+    WEIGHT,
     WORK,
     bubble_share,
     interleaving_error,
     pipeline_passes,
 )
 from bosphorus.simulator.training.basics.gpus.plan import ParallelPlan
-from bosphorus.simulator.training.basics.gpus.single_gpu import layer_work
+from bosphorus.simulator.training.basics.gpus.single_gpu import attention_fractions, layer_work
 from bosphorus.simulator.training.basics.prediction.tcp_time import Traffic
 from bosphorus.simulator.training.basics.run_info import RunInfo
 from bosphorus.simulator.training.experiment import Experiment
@@ -256,7 +258,8 @@ class Pipeline(parts.Plan):
         )
         if message := interleaving_error(plan, 'Change `micro_batches`'):
             raise PlacementError(message)
-        work = layer_work(info.layered_profile, info.gpu, round(batch / micro_batches))
+        timed = info.layered_profile, info.gpu, round(batch / micro_batches)
+        work, attention = layer_work(*timed), attention_fractions(*timed)
         self.chunks = stages_of(info.layered_profile, plan.chunks, layers, work)
         self.micro_batches = micro_batches
         self.samples = chunk_sizes(batch, micro_batches, whole=True).astype(int)
@@ -268,11 +271,15 @@ class Pipeline(parts.Plan):
         self._places[passes.chunk] = passes.stage
         sizes = np.array([(len(c.layers), c.parameters or 0, c.kept) for c in self.chunks])
         layer_counts, parameters, kept = sizes.T
-        self._chunk_flops = np.bincount(
-            np.arange(plan.chunks).repeat(layer_counts.astype(int)), work
-        )
+        owners = np.arange(plan.chunks).repeat(layer_counts.astype(int))
+        chunk_flops = np.bincount(owners, work)
+        self._pass_flops = np.outer(chunk_flops, WORK)
+        # Attention has no weights, so its whole backward pass belongs to the half for the input.
+        attention_flops = np.bincount(owners, np.multiply(work, attention))
+        self._pass_flops[:, INPUT] += attention_flops
+        self._pass_flops[:, WEIGHT] -= attention_flops
         self.parameters = np.bincount(self._places, parameters).astype(int).tolist()
-        self.flops = np.bincount(self._places, self._chunk_flops).tolist()
+        self.flops = np.bincount(self._places, chunk_flops).tolist()
         self.held = int(max(self._peaks(STORED[passes.kind])))
         self.kept = self._peaks(STORED[passes.kind] * kept[passes.chunk] * self.samples.max())
 
@@ -301,7 +308,7 @@ class Pipeline(parts.Plan):
         place, kind, chunk, micro_batch = np.tile(own[:4], replicas)
         device, samples = self.grid[:, own.stage].ravel(), self.samples[micro_batch]
         passes = np.arange(len(place))
-        seconds = self._chunk_flops[chunk] * WORK[kind] * samples / self.info.devices.speed[device]
+        seconds = self._pass_flops[chunk, kind] * samples / self.info.devices.speed[device]
         first_pass = len(own.stage) * np.arange(replicas)[:, None]
         before, after = (first_pass + own.sender).ravel(), (first_pass + own.receiver).ravel()
         inputs = np.array([profile.inputs for profile in self.chunks], float)

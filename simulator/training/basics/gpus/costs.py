@@ -153,14 +153,25 @@ def pass_cost(
     return cost
 
 
-def split_backward(forward: PassCost, backward: PassCost, *, lora: bool) -> list[PassCost]:
+def weight_pass_seconds(
+    model: Architecture, plan: ParallelPlan, profile: DeviceProfile, chunk: int, forward: PassCost
+) -> float:
+    """Return the time of the half of a backward pass that computes the gradient of the weights.
+
+    It is that of the *forward* pass without attention, which has no weights (Qi et al., "Zero
+    Bubble Pipeline Parallelism", Table 1).
+    """
+    attention = model_chunks(model, plan)[chunk].layers * Kernels(model, plan, profile).attention()
+    return 0.0 if plan.lora else forward.seconds - attention
+
+
+def split_backward(backward: PassCost, weights_seconds: float) -> list[PassCost]:
     """Return the costs of a backward pass's halves: for the input, and for the weights.
 
-    The second takes as long as the forward pass, unless the weights are frozen. Its only
-    communication is the reduction of the gradients.
+    The only communication of the second is the reduction of the gradients.
     """
     reductions = tuple(call for call in backward.data if call.kind == 'reduce_scatter')
-    weights = PassCost(0.0 if lora else forward.seconds, (), reductions)
+    weights = PassCost(weights_seconds, (), reductions)
     seconds = backward.seconds - weights.seconds
     inputs = backward._replace(
         seconds=seconds,

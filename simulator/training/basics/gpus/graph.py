@@ -26,6 +26,7 @@ from bosphorus.simulator.training.basics.gpus.costs import (
     overlaps_tensor,
     pass_cost,
     split_backward,
+    weight_pass_seconds,
     tensor_exposed,
     update_cost,
 )
@@ -214,8 +215,10 @@ class StepGraph:
         sharded = sharded[first_cost + np.sign(kind)]
         cost_index = first_cost + np.where(kind < INPUT, kind, len(costs) + kind - INPUT)
         if kind.max() >= INPUT:
-            for forward, backward in zip(costs[::2], costs[1::2], strict=True):
-                costs += split_backward(forward, backward, lora=plan.lora)
+            chunks = range(stage, plan.chunks, plan.pipeline)
+            for chunk, forward, backward in zip(chunks, costs[::2], costs[1::2], strict=True):
+                weights = weight_pass_seconds(self._model, plan, self._profile, chunk, forward)
+                costs += split_backward(backward, weights)
         device = layout.grid[self._replicas, stage, :1]
         slowdown = self._slowdown[:, stage, None]
         seconds = slowdown * np.array([cost.seconds for cost in costs])[cost_index]

@@ -11,7 +11,7 @@ from dataclasses import replace
 from bosphorus.simulator.cluster.devices.profile import DeviceProfile
 from bosphorus.simulator.learning.profiles import Profile
 from bosphorus.simulator.learning.profiles.architecture import Architecture
-from bosphorus.simulator.training.basics.gpus.costs import pass_cost, update_cost
+from bosphorus.simulator.training.basics.gpus.costs import pass_cost, weight_pass_seconds, update_cost
 from bosphorus.simulator.training.basics.gpus.gpu_memory import GpuMemory, peak_memory
 from bosphorus.simulator.training.basics.gpus.plan import ParallelPlan
 
@@ -74,6 +74,20 @@ def layer_work(model: Profile, gpu: DeviceProfile | None, batch_size: int) -> li
     blocks, output = (_pass_seconds(model.architecture, plan, gpu, chunk) for chunk in (0, 1))
     speed = sum(flops) / (blocks + output)
     return [*(speed * blocks * own / sum(flops[:-1]) for own in flops[:-1]), speed * output]
+
+
+def attention_fractions(model: Profile, gpu: DeviceProfile | None, batch_size: int) -> list[float]:
+    """Return the fraction of each layer's forward pass on *gpu* that attention takes."""
+    if gpu is None or model.architecture is None:
+        return [
+            sum(operator.attention_flops for operator in layer.operators) / (layer.flops or 1.0)
+            for layer in model.layers
+        ]
+    layers = model.architecture.num_layers, 0
+    plan = replace(_plan_of(model, batch_size), pipeline=2, layers=layers, lora=False)
+    forward = pass_cost(model.architecture, plan, gpu, 0, False, lambda _: 0.0)
+    weights = weight_pass_seconds(model.architecture, plan, gpu, 0, forward)
+    return [1 - weights / forward.seconds] * (len(model.layers) - 1) + [0.0]
 
 
 def decoder_memory(
