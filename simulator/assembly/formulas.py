@@ -48,7 +48,7 @@ def formulas(
     dict
         For each metric: `formula` (text), `values` (by symbol, in SI base units) and optionally
         `note`. Symbols: m ranks, n workers, s servers, R rounds, N bytes per vector, α route
-        latency, β seconds per byte, p stages, b micro-batches, M messages.
+        latency, β seconds per byte, M messages.
 
     Examples
     --------
@@ -79,8 +79,7 @@ def _values(training: Choice, info: RunInfo) -> dict[str, Any]:
 
     Unknown values are None.
     """
-    # Only workloads and split models have options that are variables of a formula.
-    has_variables = not training.properties.learns or training.properties.splits_model
+    has_variables = not training.properties.learns  # only a workload's options are variables
     options = {
         name: value
         for name, value in training.options.items()
@@ -97,8 +96,6 @@ def _values(training: Choice, info: RunInfo) -> dict[str, Any]:
         'N': vector,
         'alpha': info.latency,
         'beta': 1 / info.bandwidth,
-        'p': options.get('stages'),
-        'b': options.get('micro_batches'),
     }
 
 
@@ -114,7 +111,5 @@ def _candidates(training: Choice, metric: str) -> Iterable[Formula]:
     time_formula = _collective_properties(training).time_formula
     if metric == 'collective_seconds' and time_formula:
         yield time_formula
-    if metric == 'bubble_share':
-        yield Formula('(p − 1) / (b + p − 1)', lambda p, b: (p - 1) / (b + p - 1))
     if metric == 'bytes':
         yield from training.properties.bytes_formulas(**training.options)

@@ -18,8 +18,8 @@ class PipelineScheduleProperties(Properties):
     interleaves : bool
         Whether it supports several stages per device.
     is_periodic : bool
-        Whether it moves micro-batches in groups of one per device, and reaches its peak memory
-        within four groups. Interleaving then requires whole groups.
+        Whether it moves micro-batches in groups of about one per device, and reaches its peak
+        memory within four groups. Interleaving then requires equal groups.
     bubble : callable, optional
         ``devices -> int``: a device's idle time per step with equal stages on free links, in
         forward passes of one stage. By default, it is computed from the passes.

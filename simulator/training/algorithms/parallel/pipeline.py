@@ -160,7 +160,7 @@ class Pipelines(parts.SplitTraining):
             'passes': plan.pass_labels(),
         }
         idle = float(np.mean(self.idle_shares)) if self.idle_shares else None
-        measured = {'bubble_share': plan.bubble_share, 'idle_share': idle}
+        measured = {'idle_share': idle}
         return {'pipeline': figures, 'bubble_share': plan.bubble_share, 'measured': measured}
 
 
@@ -176,7 +176,8 @@ class Pipeline(parts.Plan):
     shard. The replicas of a stage all-reduce their gradients as soon as all are ready.
 
     `bubble_share` is the fraction of a step that devices idle with equal stages on free links:
-    (p - 1) / (m + p - 1) for the built-in schedules. The summary's `measured.idle_share` also has
+    (p - 1) / (v m + p - 1) for the built-in schedules with v `virtual_stages`, unless interleaving
+    lacks a micro-batch per device. The summary's `measured.idle_share` also has
     the waits for slow devices, unequal stages and transfers. A device keeps the activations of a
     micro-batch until it has computed the gradient of the weights. With `simulate_as`, that model's
     layers are split into stages, and `data` and `model` are optional. A stage's time is
@@ -349,7 +350,7 @@ class Pipeline(parts.Plan):
         yield from super().traffic()
 
     def predict(self) -> dict[str, float]:
-        """Predict the bubble, and the idle fraction without stragglers."""
+        """Predict the idle fraction without stragglers."""
         links, network = self.info.link_settings, self.info.routes.network
         quiet = replace(network, loss=np.zeros_like(network.loss))
         fabric = Fabric(quiet, sharing=links.sharing, routing=links.routing)
@@ -359,7 +360,7 @@ class Pipeline(parts.Plan):
         while fabric.advance(np.inf):
             pass
         idle = self.pass_times(0.0, *rows.times(launched))[2]
-        return {'bubble_share': self.bubble_share, 'idle_share': round(idle, 12)}
+        return {'idle_share': round(idle, 12)}
 
 
 pipeline = Pipeline.algorithm()

@@ -161,7 +161,8 @@ def _in_flight(
 
     *counts* has both numbers of layers for each of its chunks.
     """
-    if schedule.properties.is_periodic:
+    has_larger_groups = len(counts) > 1 and micro_batches % stages
+    if schedule.properties.is_periodic and not has_larger_groups:
         micro_batches = min(micro_batches, 4 * stages)
     plan = ParallelPlan(
         pipeline=stages,

@@ -15,7 +15,7 @@ from bosphorus.simulator.learning.arrays import Integers
 from bosphorus.simulator.registry import PIPELINE_SCHEDULES
 from bosphorus.simulator.signatures import Choice
 from bosphorus.simulator.training.basics.gpus.plan import ParallelPlan
-from bosphorus.simulator.training.basics.gpus.schedules import PASS, Order
+from bosphorus.simulator.training.basics.gpus.schedules import PASS, Order, group_count
 
 KINDS = 'FBIW'
 FORWARD, BACKWARD, INPUT, WEIGHT = range(len(KINDS))
@@ -97,7 +97,8 @@ def bubble_share(plan: ParallelPlan) -> float:
     0.25
     """
     schedule, work = schedule_of(plan), 3 * plan.virtual_stages * plan.micro_batches
-    if schedule.properties.bubble is not None:
+    is_filled = plan.virtual_stages == 1 or plan.micro_batches >= plan.pipeline
+    if schedule.properties.bubble is not None and is_filled:
         idle: int = schedule.properties.bubble(plan.pipeline)
         return idle / (work + idle)
     orders = _orders(schedule, plan.chunks, plan.micro_batches, plan.pipeline)
@@ -117,10 +118,11 @@ def interleaving_error(plan: ParallelPlan, remedy: str) -> str:
             'Interleaving requires `schedule: 1f1b` or a custom schedule, and at least 2 stages, '
             f'found `schedule: {schedule.name}` and {plan.pipeline}. Set `virtual_stages: 1`.'
         )
-    if schedule.properties.is_periodic and plan.micro_batches % plan.pipeline:
+    groups = group_count(plan.micro_batches, plan.pipeline)
+    if schedule.properties.is_periodic and plan.micro_batches % groups:
         return (
-            'Interleaving requires the number of micro-batches to be a multiple of the number of '
-            f'stages ({plan.pipeline}), found {plan.micro_batches}. {remedy}, or set '
+            f'Interleaving on {plan.pipeline} stages divides the {plan.micro_batches} '
+            f'micro-batches into {groups} groups, which must be equal. {remedy}, or set '
             '`virtual_stages: 1`.'
         )
     return ''

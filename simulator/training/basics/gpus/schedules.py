@@ -40,7 +40,8 @@ def gpipe(stages: int, micro_batches: int, devices: int) -> list[Order]:
 def one_f_one_b(stages: int, micro_batches: int, devices: int) -> list[Order]:
     """1F1B: alternate forward and backward passes after a warm-up.
 
-    With `virtual_stages`, micro-batches move through a device's stages in groups of one per device.
+    With `virtual_stages`, micro-batches move through a device's stages in equal groups. As in
+    PyTorch, there are as many groups as fit with at least one micro-batch per device.
 
     References
     ----------
@@ -55,8 +56,9 @@ def one_f_one_b(stages: int, micro_batches: int, devices: int) -> list[Order]:
     """
     virtual = stages // devices
     index = np.arange(micro_batches * virtual)
-    group, within = np.divmod(index, stages)
-    lap, micro_batch = within // devices, group * devices + within % devices
+    size = micro_batches // group_count(micro_batches, devices)
+    group, within = np.divmod(index, size * virtual)
+    lap, micro_batch = within // size, group * size + within % size
     first_device = _passes(
         np.repeat(['F', 'B'], len(index)),
         np.append(lap, virtual - 1 - lap) * devices,
@@ -66,12 +68,17 @@ def one_f_one_b(stages: int, micro_batches: int, devices: int) -> list[Order]:
     for device in range(devices):
         warm_up = devices - 1 - device
         if virtual > 1:
-            warm_up = 2 * warm_up + (virtual - 1) * devices
+            warm_up = 2 * warm_up + (virtual - 1) * size
         # Backward pass k follows forward pass k + warm_up.
         order = first_device[np.argsort(np.append(index, index + warm_up + 0.5), kind='stable')]
         order['stage'] += device
         orders.append(order)
     return orders
+
+
+def group_count(micro_batches: int, devices: int) -> int:
+    """Return the number of groups in which an interleaved schedule moves the micro-batches."""
+    return max(1, micro_batches // devices)
 
 
 def _passes(kinds: NDArray[np.str_], stages: Any, micro_batches: Any) -> Order:
