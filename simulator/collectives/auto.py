@@ -2,8 +2,12 @@
 
 from __future__ import annotations
 
-from dataclasses import fields
+from dataclasses import dataclass, fields
+from typing import Any, Literal
 
+import numpy as np
+
+from bosphorus.simulator.diagnostics.notices import warn
 from bosphorus.simulator.collectives.double_tree import (
     double_binary_tree,
     predict_double_binary_tree,
@@ -14,6 +18,10 @@ from bosphorus.simulator.collectives.schedule import Schedule
 from bosphorus.simulator.registry import CollectiveProperties
 
 
+Only = Literal['ring', 'tree'] | None
+
+
+@dataclass(frozen=True, eq=False)
 class AutoSchedule(Schedule):
     """The schedule type that identifies an `auto` all-reduce.
 
@@ -21,9 +29,11 @@ class AutoSchedule(Schedule):
     network flows instead.
     """
 
+    only: Only = None
+
 
 def predict_auto(
-    ranks: Ranks, n: float, alpha: float, beta: float, gamma: float = 0.0
+    ranks: Ranks, n: float, alpha: float, beta: float, gamma: float = 0.0, **_: Any
 ) -> Prediction:
     """Predict the traffic of an `auto` all-reduce.
 
@@ -33,8 +43,14 @@ def predict_auto(
     return tree._replace(seconds=None)
 
 
-@CollectiveProperties(predict=predict_auto, simulated_as_flows=True)
-def auto(ranks: Ranks) -> Schedule:
+def _warn_of_one_machine(info: Any, /, *, only: Only = None) -> None:
+    network = info.network
+    if only and network is not None and not np.ptp(network.machine_ids[info.hosts]):
+        warn(f'`only: {only}` has no effect, because one machine has no tree.', kind='no_effect')
+
+
+@CollectiveProperties(predict=predict_auto, simulated_as_flows=True, warnings=_warn_of_one_machine)
+def auto(ranks: Ranks, *, only: Only = None) -> Schedule:
     """NCCL-style all-reduce: choose a ring or a double binary tree by message size and topology.
 
     The algorithm is chosen for each call. A call starts when all ranks have entered. It is
@@ -46,6 +62,8 @@ def auto(ranks: Ranks) -> Schedule:
     ----------
     ranks : Ranks
         The participants.
+    only : {'ring', 'tree'}, optional
+        Use this algorithm between machines in every call, as `NCCL_ALGO` does.
 
     Returns
     -------
@@ -58,4 +76,4 @@ def auto(ranks: Ranks) -> Schedule:
     28
     """
     tree = double_binary_tree(ranks, segments=1, channels=1)
-    return AutoSchedule(*(getattr(tree, field.name) for field in fields(tree)))
+    return AutoSchedule(*(getattr(tree, field.name) for field in fields(tree)), only=only)

@@ -55,7 +55,7 @@ def _warn_of_machines(info: Any, /, **_: Any) -> None:
         warn(
             f'`double_binary_tree` builds its trees over all {info.workers:,} GPUs, regardless of '
             f'their {machines:,} machines. NCCL builds them between machines, which can be much '
-            "faster. For NCCL's time, use `algorithm: auto`.",
+            "faster. For NCCL's tree, use `algorithm: {auto: {only: tree}}`.",
             kind='assumption_violated',
         )
 
@@ -75,7 +75,7 @@ def double_binary_tree(
     steps. The optimal number of segments is about sqrt(n beta log2(m) / (2 alpha)). Several
     channels split the vector, as in `ring`.
 
-    Unlike NCCL's trees, these ignore which GPUs share a machine. `auto` models NCCL.
+    Unlike NCCL's trees, these ignore which GPUs share a machine. `auto: {only: tree}` models those.
 
     Parameters
     ----------

@@ -8,6 +8,7 @@ from typing import Annotated, Any
 
 from annotated_types import Ge, Gt, Le
 
+from bosphorus.simulator.collectives.auto import Only
 from bosphorus.simulator.cluster.devices.profile import DeviceProfile
 from bosphorus.simulator.cluster.devices.stragglers import has_delay
 from bosphorus.simulator.cluster.networking.network import Network
@@ -47,7 +48,7 @@ def predict(info: RunInfo, *, algorithm: Choice, repeat: int, **options: Any) ->
     """Predict the duration of one collective call, and the total bytes of all calls."""
     size = options['bytes']
     if algorithm.properties.simulated_as_flows:
-        seconds, total = _predict_auto(info, size, repeat)
+        seconds, total = _predict_auto(info, size, repeat, algorithm.options.get('only'))
     else:
         seconds, total = predict_collectives([Collective.of(info, algorithm, size)], size, repeat)
     speeds = info.devices.speed[info.hosts] if info.devices and options.get('work') else [0]
@@ -57,14 +58,14 @@ def predict(info: RunInfo, *, algorithm: Choice, repeat: int, **options: Any) ->
     return {name: value for name, value in predictions.items() if not isnan(value)}
 
 
-def _predict_auto(info: RunInfo, size: float, calls: int) -> tuple[float, float]:
+def _predict_auto(info: RunInfo, size: float, calls: int, only: Only) -> tuple[float, float]:
     """Predict the duration and the traffic of one `auto` all-reduce, in seconds and bytes."""
     if info.workers < 2 or info.graph is None or info.devices is None:
         return nan, nan
-    call = auto_flows(info, info.hosts).transmission(size)
+    call = auto_flows(info, info.hosts, only).transmission(size)
     seconds = call.seconds
     if info.routes.network.tcp is not None:
-        steps, delay = flow_traffic(info, info.hosts, size)
+        steps, delay = flow_traffic(info, info.hosts, size, only)
         seconds = tcp_seconds(info, steps, calls) + delay
     return Approximate(seconds), float(call.sizes.sum())
 

@@ -23,7 +23,7 @@ from bosphorus.simulator.collectives import (
     own_chunk_sizes,
     traffic,
 )
-from bosphorus.simulator.collectives.auto import AutoSchedule
+from bosphorus.simulator.collectives.auto import AutoSchedule, Only
 from bosphorus.simulator.collectives.declared import build_schedule, rank_count_problem
 from bosphorus.simulator.collectives.pipelined import PipelinedAllReduce
 from bosphorus.simulator.collectives.schedule import repeated_steps
@@ -130,7 +130,7 @@ class Collective:
     def traffic(self, size: float, calls: int = 1) -> list[Traffic]:
         """Return the transfers of up to `MAX_CALLS` consecutive *calls* on *size* bytes."""
         if self.algorithm.properties.simulated_as_flows:
-            steps, _ = flow_traffic(self.info, self.devices, size)
+            steps, _ = flow_traffic(self.info, self.devices, size, self.algorithm.options.get('only'))
         else:
             steps = Timing(self.info, [self.pattern]).traffic(size / self.streamed.chunks)
         return steps * min(calls, MAX_CALLS)
@@ -181,24 +181,24 @@ def total_bytes(info: RunInfo, devices: list[int], schedule: Schedule, sizes: Ar
     if not info.network.summing_switches and np.ptp(info.network.machine_ids[devices]):
         return scheduled
     size = scheduled / (2 * (len(devices) - 1))
-    return float(auto_flows(info, devices).transmission(size).sizes.sum())
+    return float(auto_flows(info, devices, schedule.only).transmission(size).sizes.sum())
 
 
-def auto_flows(info: RunInfo, devices: list[int]) -> PipelinedAllReduce:
+def auto_flows(info: RunInfo, devices: list[int], only: Only) -> PipelinedAllReduce:
     """Return the timing model of an `auto` all-reduce among *devices*, cached per cluster."""
     assert info.graph is not None  # noqa: S101  # callers have a cluster
-    key = tuple(devices)
+    key = *devices, only
     if key not in info.plans:
         profile = info.devices.profile if info.devices else None
         sharing = info.link_settings.sharing
-        info.plans[key] = PipelinedAllReduce(info.graph, info.routes, sharing, profile, devices)
+        info.plans[key] = PipelinedAllReduce(info.graph, info.routes, sharing, profile, devices, only)
     flows: PipelinedAllReduce = info.plans[key]
     return flows
 
 
-def flow_traffic(info: RunInfo, devices: list[int], size: float) -> tuple[list[Traffic], float]:
+def flow_traffic(info: RunInfo, devices: list[int], size: float, only: Only) -> tuple[list[Traffic], float]:
     """Return the two phases of an `auto` all-reduce, and its further delay in seconds."""
-    flows = auto_flows(info, devices)
+    flows = auto_flows(info, devices, only)
     sizes, delay, _ = flows.transmission(size)
     phase = slice(len(sizes) // 2)
     source, target = (
