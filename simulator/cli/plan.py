@@ -65,7 +65,8 @@ def plan(
     from bosphorus.simulator.scenario.tools.planning import best_plans, load_open_scenario
 
     with use_plugins(plugins), reuse_clusters():
-        result, workers = best_plans(load_open_scenario(file, sets), top)
+        scenario = load_open_scenario(file, sets)
+        result, workers = best_plans(scenario, top)
     rows = [_as_data(ranked, workers, result) for ranked in result.ranking]
     safe = _as_data(result.safe, workers, result) if result.safe else None
     counts = {key: getattr(result, key) for key in ('possible', 'fitting', 'simulated')}
@@ -82,6 +83,9 @@ def plan(
     title = f'{file}: {result.fitting:,} of {result.possible:,} plans for {cluster} fit in memory'
     _show_ranking(rows if safe is None or safe in rows else [*rows, safe], title)
     click.echo(fill(' '.join(result.margins), 100, break_on_hyphens=False) + '\n')
+    device, chosen = scenario.cluster.device, filter(None, [result.ranking[0], result.safe])
+    if device.preset and not device.stack and any(ranked.plan.zero == 3 for ranked in chosen):
+        click.echo('To get these times with `zero: 3`, set `cluster.device.stack: megatron`.\n')
     _show_choice(rows[0], safe)
 
 

@@ -137,7 +137,10 @@ class Device(WithPreset):
     profile: InputFile | None = None
     """File from `bosphorus calibrate` that supplies the speed, the memory and fitted constants."""
     stack: Stack | None = None
-    """Software stack whose constants the preset uses for plans and decoders. Default: megatron."""
+    """Software stack whose constants the preset uses for plans and decoders.
+
+    The default is `fsdp` under `parallelism.zero: 3`, and otherwise `megatron`.
+    """
     nvls_tree: bool | None = None
     """Set to false if all-reduces across nodes do not use NVLink SHARP, as H100 and later can."""
     speed: SpeedOrLaw = 1e12

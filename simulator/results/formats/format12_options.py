@@ -8,7 +8,17 @@ those that inherit from `RoundOptions`.
 
 from typing import Any
 
-OLD_BEHAVIOR: dict[str, Any] = {}
+from bosphorus.simulator.results.settings import lookup
+
+
+def _stack_of_zero_3(scenario: Any) -> str | None:
+    has_default = lookup(scenario, 'parallelism.zero') == 3
+    return 'megatron' if has_default and lookup(scenario, 'cluster.device.preset') else None
+
+
+OLD_BEHAVIOR: dict[str, Any] = {
+    'cluster.device.stack': _stack_of_zero_3,
+}
 """The value with which earlier runs ran, for each changed default and each new option.
 
 It is filled in wherever a stored scenario lacks the option, also for a rerun, so the schema must
