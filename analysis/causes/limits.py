@@ -61,6 +61,8 @@ def _largest_parts(group: Group) -> str:
     if not (breakdowns := plans.break_down([group])):
         return ''
     [time] = breakdowns
+    if 'kept' in time.parts:  # useful steps are no cause, but their parts are
+        time = plans.break_down_step(group)
     parts = sorted(time.parts, key=time.fraction, reverse=True)
     count = 1 if time.fraction(parts[0]) >= _DOMINANT else 2
     return ' and '.join(map(time.noun, parts[:count]))

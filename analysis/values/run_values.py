@@ -252,7 +252,7 @@ def _samples_per_second(run: Run) -> float:
     if isinstance(details := run.summary.get('parallelism'), Mapping):
         batch_size: int = details['workers'] * details['plan']['global_batch_size']
         if 'checkpoints' in run.summary and details.get('step'):
-            # `step_seconds` then omits saving and failures, which the parts of the step include.
+            # Up to format 12, `step_seconds` then omits saving and failures. Its parts do not.
             return batch_size / float(sum(details['step'].values()))
         return batch_size / _summary_value(run, 'step_seconds')
     samples = run.summary.get('samples')

@@ -6,8 +6,8 @@ Stages and micro-batches count from 0. These are the kinds:
 - 'B' is the backward pass, which frees them. It takes twice as long, plus any recomputation.
 - 'I' is the half of 'B' for the input, which the previous stage waits for. It takes the time of 'B'
   minus that of 'W', and keeps the activations.
-- 'W' is the half of 'B' for the weights, which frees the activations. It takes as long as 'F' without
-  its attention, or no time with `lora`. A plan with `recompute: full` cannot split 'B'.
+- 'W' is the half of 'B' for the weights, which frees the activations. It takes as long as 'F'
+  without its attention, or no time with `lora`. A plan with `recompute: full` cannot split 'B'.
 
 `stages` is `devices` times `virtual_stages`. In `training.pipeline`, a stage may be on any one
 device. `parallelism` requires stage k on device `k % devices`. A schedule that deadlocks, or that

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Sequence
 from dataclasses import replace
-from math import lcm
+from math import ceil, lcm
 
 import networkx as nx
 
@@ -20,12 +20,37 @@ from bosphorus.simulator.training.basics.gpus.deployment import Deployment, cons
 from bosphorus.simulator.training.basics.gpus.grouping import NodeGrouping, gpus_by_node
 from bosphorus.simulator.training.basics.gpus.plan import ParallelPlan
 from bosphorus.simulator.training.basics.run_info import nodes_with
+from bosphorus.simulator.training.measurement.progress.scoreboard import SimulatedTokens
+from bosphorus.simulator.training.measurement.progress.stopping import Stop
 
 
 def architecture_of(scenario: Scenario) -> Architecture | None:
     """Return the transformer architecture in `learning.simulate_as`, or None if there is none."""
     choice = scenario.learning and scenario.learning.simulate_as
     return choice().architecture if choice else None
+
+
+def simulated_tokens(scenario: Scenario, graph: nx.Graph[int]) -> SimulatedTokens | None:
+    """Return how a run counts the tokens of the simulated model, if those count.
+
+    *graph* has one node per worker, as after `group_gpus`.
+    """
+    plan = scenario.parallelism
+    if not (plan or scenario.timing_only) or (model := architecture_of(scenario)) is None:
+        return None
+    if plan is None:
+        return SimulatedTokens(per_sample=model.seq_length)
+    sequences = len(nodes_with(graph, 'worker')) * plan.global_batch_size
+    return SimulatedTokens(per_step=sequences * model.seq_length)
+
+
+def stop_of(scenario: Scenario, graph: nx.Graph[int]) -> Stop:
+    """Return a run's stopping conditions. A plan's tokens are steps, whatever its proxy reads."""
+    stop, rates = scenario.stop, simulated_tokens(scenario, graph)
+    if not (stop.tokens and rates and rates.per_step):
+        return stop
+    steps = ceil(stop.tokens / rates.per_step)
+    return stop.model_copy(update={'tokens': None, 'steps': min(steps, stop.steps or steps)})
 
 
 def site_size(graph: nx.Graph[int]) -> int:

@@ -8,6 +8,7 @@ from contextlib import nullcontext
 import numpy as np
 
 from bosphorus.simulator.assembly.cluster import build_straggler
+from bosphorus.simulator.assembly.deployment import simulated_tokens, stop_of
 from bosphorus.simulator.assembly.initial_model import start_from
 from bosphorus.simulator.assembly.learning import assemble_learning, regularization_of
 from bosphorus.simulator.assembly.lineage import build_ledger
@@ -49,7 +50,7 @@ def build_experiment(
     scopes = {name: {'best': best} for name, best in directions.items()}
     scoreboard = Scoreboard(
         cluster,
-        scenario.stop,
+        stop_of(scenario, setup.graph),
         scenario.evaluate.every,
         learning=learning,
         progress=progress,
@@ -59,6 +60,7 @@ def build_experiment(
         select_by=validation.by if validation else 'loss',
         timing_only=scenario.timing_only,
         checks_target=scenario.evaluate.check_target,
+        simulated_tokens=simulated_tokens(scenario, setup.graph),
     )
     return Experiment(
         scoreboard,

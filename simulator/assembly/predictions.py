@@ -30,6 +30,8 @@ def predict_metrics(scenario: Scenario, info: RunInfo | None = None) -> dict[str
     if scenario.cluster.worker_per_node:  # the closed forms omit the sums within nodes
         omitted = {*_TRAFFIC, *_TIMES, 'busy_seconds'}
         predictions = {name: value for name, value in predictions.items() if name not in omitted}
+    if scenario.parallelism:  # the closed forms omit the traffic within workers
+        predictions.pop('bytes', None)
     if _attack_changes_traffic(scenario):
         predictions = {name: value for name, value in predictions.items() if name not in _TRAFFIC}
     if held := memory_requirements(scenario, info):
@@ -43,7 +45,7 @@ def predict_metrics(scenario: Scenario, info: RunInfo | None = None) -> dict[str
 def _inexact_predictions(scenario: Scenario, info: RunInfo) -> set[str]:
     """Return the names of the metrics whose closed-form predictions are only approximate.
 
-    Faults, message loss, TCP, stragglers and jitter make predictions approximate.
+    Faults, message loss, TCP, stragglers, checkpoints and jitter make predictions approximate.
     """
     cluster = scenario.cluster
     if cluster.faults or (info.network is not None and info.network.loss.any()):
@@ -51,7 +53,9 @@ def _inexact_predictions(scenario: Scenario, info: RunInfo) -> set[str]:
     if not cluster.stragglers.properties.is_nominal:
         return {*_TIMES, 'busy_seconds'}
     is_sharing_inexact = cluster.sharing_tolerance or cluster.sharing_spread
-    is_inexact = cluster.link.jitter is not None or is_sharing_inexact or cluster.tcp
+    is_inexact = (
+        scenario.checkpoint or cluster.link.jitter is not None or is_sharing_inexact or cluster.tcp
+    )
     return set(_TIMES) if is_inexact else set()
 
 

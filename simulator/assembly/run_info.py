@@ -9,6 +9,7 @@ from math import ceil
 from typing import TYPE_CHECKING, Any
 
 from bosphorus.simulator.assembly.adversary import byzantine_workers
+from bosphorus.simulator.assembly.deployment import simulated_tokens, stop_of
 from bosphorus.simulator.assembly.learning import scale_of
 from bosphorus.simulator.assembly.speeds import predicted_gpu
 from bosphorus.simulator.diagnostics.errors import DataError
@@ -22,6 +23,8 @@ from bosphorus.simulator.training.basics.footprint.memory import moments_of
 from bosphorus.simulator.training.basics.run_info import nodes_with
 
 if TYPE_CHECKING:
+    import networkx as nx
+
     from bosphorus.simulator.assembly.setup import LearningSetup, RunSetup
 
 
@@ -75,7 +78,7 @@ class _LazyRunInfo(RunInfo):
     )
     moments = _lazy(lambda setup: _count_moments(setup))  # noqa: PLW0108 - it is defined below
     batch = _lazy(lambda setup: _common_batch_size(setup.scenario, setup.learning))
-    rounds = _lazy(lambda setup: _round_limit(setup.scenario, setup.learning))
+    rounds = _lazy(lambda setup: _round_limit(setup.scenario, setup.graph, setup.learning))
 
 
 def _count_moments(setup: RunSetup) -> int:
@@ -101,9 +104,11 @@ def _common_batch_size(scenario: Scenario, setup: LearningSetup | None) -> int |
     return distinct.pop() if len(distinct) == 1 else None
 
 
-def _round_limit(scenario: Scenario, setup: LearningSetup | None) -> int | None:
+def _round_limit(
+    scenario: Scenario, graph: nx.Graph[int], setup: LearningSetup | None
+) -> int | None:
     """Return the round limit that the stop conditions imply, or None if it is unknown."""
-    stop = scenario.stop
+    stop = stop_of(scenario, graph)
     options = scenario.training.options
     if stop.has_target or stop.epsilon is not None:
         return None
@@ -120,7 +125,9 @@ def _round_limit(scenario: Scenario, setup: LearningSetup | None) -> int | None:
     if setup and (stop.epochs or stop.tokens) and (samples := samples_per_round(scenario, setup)):
         if stop.epochs:
             limits.append(ceil(stop.epochs * len(setup.data.train.inputs) / samples))
-        if stop.tokens and predicts_next_token(setup.data.task):
+        if stop.tokens and (rates := simulated_tokens(scenario, graph)):
+            limits.append(ceil(stop.tokens / (rates.per_sample * samples)))
+        elif stop.tokens and predicts_next_token(setup.data.task):
             limits.append(ceil(stop.tokens / (mean_tokens(setup.data) * samples)))
     return min(limits, default=None)
 

@@ -17,7 +17,7 @@ from bosphorus.simulator.assembly.cluster import (
     shared_builder,
 )
 from bosphorus.simulator.assembly.datasets import dataset_of
-from bosphorus.simulator.assembly.deployment import group_gpus, worker_gpus
+from bosphorus.simulator.assembly.deployment import group_gpus, stop_of, worker_gpus
 from bosphorus.simulator.assembly.learning import load_and_partition
 from bosphorus.simulator.assembly.model import build_model
 from bosphorus.simulator.assembly.run_info import describe_run
@@ -204,7 +204,7 @@ class RunSetup:
 
     def _plan(self) -> tuple[Plan, int | None]:
         """Return the size of the run and of the first worker's batch, for a user's module."""
-        section, training, stop = self.scenario.learning, self.scenario.training, self.scenario.stop
+        section, training = self.scenario.learning, self.scenario.training
         if section is None or not section.model.is_custom:
             return Plan(), None
         try:
@@ -216,6 +216,7 @@ class RunSetup:
         passes = section.passes_per_step
         per_epoch = ceil(sum(map(len, shards)) / (passes * sum(batches)))
         per_round = training.properties.steps_per_round(**training.options)
+        stop = stop_of(self.scenario, self.graph)
         totals = [ceil(stop.epochs * per_epoch)] if stop.epochs else []
         if stop.tokens and predicts_next_token(data.task):
             totals.append(ceil(stop.tokens / (mean_tokens(data) * passes * sum(batches))))

@@ -7,7 +7,6 @@ from typing import Any, Literal
 
 import numpy as np
 
-from bosphorus.simulator.diagnostics.notices import warn
 from bosphorus.simulator.collectives.double_tree import (
     double_binary_tree,
     predict_double_binary_tree,
@@ -15,8 +14,8 @@ from bosphorus.simulator.collectives.double_tree import (
 from bosphorus.simulator.collectives.prediction import Prediction
 from bosphorus.simulator.collectives.ranks import Ranks
 from bosphorus.simulator.collectives.schedule import Schedule
+from bosphorus.simulator.diagnostics.notices import warn
 from bosphorus.simulator.registry import CollectiveProperties
-
 
 Only = Literal['ring', 'tree'] | None
 

@@ -6,6 +6,7 @@ from math import ceil, inf
 from time import monotonic
 from typing import NamedTuple
 
+from bosphorus.simulator.assembly.deployment import stop_of
 from bosphorus.simulator.assembly.experiment import build_learning
 from bosphorus.simulator.assembly.setup import RunSetup
 from bosphorus.simulator.diagnostics.notices import collect_warnings
@@ -80,7 +81,8 @@ def workload_of(setup: RunSetup) -> Workload:
     }
     if predicts_next_token(learning.data.task):
         per_round['tokens'] = samples * mean_tokens(learning.data)
-    limits = {unit: limit for unit in per_round if (limit := getattr(scenario.stop, unit))}
+    stop = stop_of(scenario, setup.graph)
+    limits = {unit: limit for unit in per_round if (limit := getattr(stop, unit))}
     rounds = min((ceil(limit / per_round[unit]) for unit, limit in limits.items()), default=inf)
     every = scenario.evaluate.every
     evaluations = 1 + rounds * min(1, per_round.get(every.unit, inf) / every.count)

@@ -78,7 +78,15 @@ class Operator(NamedTuple):
             return self
         sizes = {
             name: count * getattr(self, name)
-            for name in ('flops', 'inputs', 'outputs', 'kept', 'scratch', 'scores', 'attention_flops')
+            for name in (
+                'flops',
+                'inputs',
+                'outputs',
+                'kept',
+                'scratch',
+                'scores',
+                'attention_flops',
+            )
         }
         return self._replace(**sizes)
 

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Iterator
 
+from bosphorus.simulator.assembly.deployment import architecture_of
 from bosphorus.simulator.assembly.speeds import measured_sections
 from bosphorus.simulator.keys.schema import Learning, Scenario
 from bosphorus.simulator.keys.sections.batches import FULL, written_sizes
@@ -17,9 +18,15 @@ def check_timing_only(scenario: Scenario) -> Iterator[Violation]:
     if scenario.learning is None or not scenario.timing_only:
         return
     message = f'This setting requires a trained model, {_REMEDY}, or remove the setting.'
-    for key in ('epochs', 'tokens', 'accuracy', 'loss', 'metric'):
+    for key in ('epochs', 'accuracy', 'loss', 'metric'):
         if getattr(scenario.stop, key) is not None:
             yield Violation(('stop', key), message, at_key=True)
+    if scenario.stop.tokens and architecture_of(scenario) is None:
+        yield Violation(
+            ('stop', 'tokens'),
+            'Tokens are counted for a decoder, such as `simulate_as: gpt2`. Use `stop.steps`.',
+            at_key=True,
+        )
     if not scenario.evaluate.is_default():
         yield Violation(('evaluate',), message, at_key=True)
     if scenario.parallelism is None:

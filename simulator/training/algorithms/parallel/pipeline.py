@@ -24,9 +24,9 @@ from bosphorus.simulator.signatures import Choice
 from bosphorus.simulator.training.algorithms.parallel import parts
 from bosphorus.simulator.training.algorithms.workloads.repeated import Program
 from bosphorus.simulator.training.basics.gpus.passes import (
+    INPUT,
     KINDS,
     STORED,
-    INPUT,
     WEIGHT,
     WORK,
     bubble_share,

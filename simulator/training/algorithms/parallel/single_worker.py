@@ -115,5 +115,4 @@ def single_worker(experiment: Experiment) -> dict[str, Any]:
         execution.run(execution.timed_steps(checkpoints, is_steady=is_steady))
     else:
         execution.run(steps(execution, checkpoints=checkpoints))
-    summary = checkpoints.summary()
-    return summary and {**summary, 'step_seconds': checkpoints.step_seconds}
+    return checkpoints.summary()

@@ -8,7 +8,6 @@ from typing import Annotated, Any
 
 from annotated_types import Ge, Gt, Le
 
-from bosphorus.simulator.collectives.auto import Only
 from bosphorus.simulator.cluster.devices.profile import DeviceProfile
 from bosphorus.simulator.cluster.devices.stragglers import has_delay
 from bosphorus.simulator.cluster.networking.network import Network
@@ -18,6 +17,7 @@ from bosphorus.simulator.collectives import (
     chunk_sizes,
     least_traffic,
 )
+from bosphorus.simulator.collectives.auto import Only
 from bosphorus.simulator.collectives.declared import postcondition_problem, rank_count_problem
 from bosphorus.simulator.collectives.formulas import traffic_formulas
 from bosphorus.simulator.diagnostics.notices import warn

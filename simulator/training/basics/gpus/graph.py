@@ -26,9 +26,9 @@ from bosphorus.simulator.training.basics.gpus.costs import (
     overlaps_tensor,
     pass_cost,
     split_backward,
-    weight_pass_seconds,
     tensor_exposed,
     update_cost,
+    weight_pass_seconds,
 )
 from bosphorus.simulator.training.basics.gpus.data_overlap import (
     busy_seconds,

@@ -60,6 +60,8 @@ class GpuGroup:
         self.gpus = deployment.worker_gpus(worker)
         self.leader = self.gpus.start
         self.steps = 0
+        self._ended_steps = 0.0  # a crash ends a step partway
+        self._running = 0, 0.0, 0.0  # the latest steps, their start and their duration
         self.totals: Floats = np.zeros(1)
         self._rates = np.ones(len(self.gpus))
         self._degradations: dict[bytes, Degradation] = {}
@@ -103,6 +105,26 @@ class GpuGroup:
 
         *scale* is the size of their batches relative to the global batch. It does not scale delays.
         """
+        seconds = self._steps_seconds(steps, scale)
+        self._end_steps()
+        self._running = steps, self._cluster.clock.now, seconds
+        return seconds
+
+    def sent_bytes(self) -> float:
+        """Return the traffic between the group's GPUs so far. A step sends at an even rate."""
+        return sum(self.nominal.bytes.values()) * self._executed_steps()
+
+    def _executed_steps(self) -> float:
+        steps, start, seconds = self._running
+        elapsed = self._cluster.clock.now - start
+        # The clock's rounding must not leave a finished step short of its last bytes.
+        fraction = 1.0 if elapsed >= seconds * (1 - 1e-9) else elapsed / seconds
+        return self._ended_steps + steps * fraction
+
+    def _end_steps(self) -> None:
+        self._ended_steps, self._running = self._executed_steps(), (0, 0.0, 0.0)
+
+    def _steps_seconds(self, steps: int, scale: float) -> float:
         self._record_cycle(steps)
         self.steps += steps
         if self._deployment.steady and (scale == 1 or not has_delay(self._cluster.straggler)):
@@ -188,6 +210,7 @@ class GpuGroup:
         self._cycle_steps = 0
         if device == self.leader:
             self.has_saved = False
+            self._end_steps()
 
     def _returned(self, _: int) -> None:
         self._cycle_steps = 0

@@ -11,7 +11,11 @@ from dataclasses import replace
 from bosphorus.simulator.cluster.devices.profile import DeviceProfile
 from bosphorus.simulator.learning.profiles import Profile
 from bosphorus.simulator.learning.profiles.architecture import Architecture
-from bosphorus.simulator.training.basics.gpus.costs import pass_cost, weight_pass_seconds, update_cost
+from bosphorus.simulator.training.basics.gpus.costs import (
+    pass_cost,
+    update_cost,
+    weight_pass_seconds,
+)
 from bosphorus.simulator.training.basics.gpus.gpu_memory import GpuMemory, peak_memory
 from bosphorus.simulator.training.basics.gpus.plan import ParallelPlan
 

@@ -130,7 +130,9 @@ class Collective:
     def traffic(self, size: float, calls: int = 1) -> list[Traffic]:
         """Return the transfers of up to `MAX_CALLS` consecutive *calls* on *size* bytes."""
         if self.algorithm.properties.simulated_as_flows:
-            steps, _ = flow_traffic(self.info, self.devices, size, self.algorithm.options.get('only'))
+            steps, _ = flow_traffic(
+                self.info, self.devices, size, self.algorithm.options.get('only')
+            )
         else:
             steps = Timing(self.info, [self.pattern]).traffic(size / self.streamed.chunks)
         return steps * min(calls, MAX_CALLS)
@@ -191,12 +193,16 @@ def auto_flows(info: RunInfo, devices: list[int], only: Only) -> PipelinedAllRed
     if key not in info.plans:
         profile = info.devices.profile if info.devices else None
         sharing = info.link_settings.sharing
-        info.plans[key] = PipelinedAllReduce(info.graph, info.routes, sharing, profile, devices, only)
+        info.plans[key] = PipelinedAllReduce(
+            info.graph, info.routes, sharing, profile, devices, only
+        )
     flows: PipelinedAllReduce = info.plans[key]
     return flows
 
 
-def flow_traffic(info: RunInfo, devices: list[int], size: float, only: Only) -> tuple[list[Traffic], float]:
+def flow_traffic(
+    info: RunInfo, devices: list[int], size: float, only: Only
+) -> tuple[list[Traffic], float]:
     """Return the two phases of an `auto` all-reduce, and its further delay in seconds."""
     flows = auto_flows(info, devices, only)
     sizes, delay, _ = flows.transmission(size)

@@ -420,9 +420,8 @@ class Evaluations:
             self.record_average_model(evaluation if tests_global_model else self.score())
         if math.isnan(evaluation.loss) or not board.observe(lambda: np.isfinite(model.value).all()):
             board.metrics.setdefault('diverged', board.rounds)
-        totals = board.cluster.fabric.totals
-        board.metric('bytes', totals['bytes'])
-        board.metric('messages', totals['messages'])
+        board.metric('bytes', board.bytes)
+        board.metric('messages', board.cluster.fabric.totals['messages'])
         board.record_axes()
         for name in ('perplexity', 'accuracy'):  # defined only for tokens and classes, respectively
             if not math.isnan(value := float(getattr(evaluation, name))):

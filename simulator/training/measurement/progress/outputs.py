@@ -61,7 +61,7 @@ def summarize_run(board: Scoreboard) -> dict[str, Any]:
         'samples': None if board.learning is None else board.samples,
         'simulated_seconds': board.now,
         'messages': int(fabric.totals['messages']),
-        'bytes': fabric.totals['bytes'],
+        'bytes': board.bytes,
         'busiest_link': float(fabric.links['bytes'].max(initial=0.0)),
         'scopes': _with_actual_data(board, scopes | evaluations.scopes),
     }

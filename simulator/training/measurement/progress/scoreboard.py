@@ -48,6 +48,13 @@ class _Array(NamedTuple):
     value: Floats
 
 
+class SimulatedTokens(NamedTuple):
+    """The tokens per step of all workers under a plan, or else per sample."""
+
+    per_step: int = 0
+    per_sample: int = 0
+
+
 @dataclass(eq=False)
 class Scoreboard:
     """Counts rounds, records metrics and signals the end of the run.
@@ -70,6 +77,8 @@ class Scoreboard:
         The validation score for *keep* and *patience*.
     checks_target : bool, optional
         Whether to look for the target between evaluations. By default, only if *every* is `auto`.
+    simulated_tokens : SimulatedTokens, optional
+        Given if the tokens of the simulated model count, instead of those of the data.
     last_round_at : float
         Simulated time at which the last round ended.
     over : Event
@@ -88,6 +97,8 @@ class Scoreboard:
         The privacy loss of a private run so far, and after one more round.
     client_seconds : callable, optional
         Returns the time that clients have spent on tasks so far, if the run has tasks.
+    bytes_within_workers : list of callable
+        Each returns the traffic of one worker's parallel plan so far.
     held : Held, optional
         The current model: that of the server or of a rank, or the average of the peers.
     journal : Journal, optional
@@ -115,6 +126,7 @@ class Scoreboard:
     timing_only: bool = False
     select_by: Literal['loss', 'accuracy'] = 'loss'
     checks_target: bool | None = None
+    simulated_tokens: SimulatedTokens | None = None
 
     def __post_init__(self) -> None:
         self.over = simpy.Event(self.cluster.clock)
@@ -130,6 +142,7 @@ class Scoreboard:
         self.epsilon = 0.0
         self.next_epsilon = 0.0
         self.client_seconds: Callable[[], float] | None = None
+        self.bytes_within_workers: list[Callable[[], float]] = []
         self.held: Held | None = None if self.learning is None else _Array(self.learning.initial)
         self.journal: Journal | None = None
         self.on_stop: Callable[[], None] = lambda: None
@@ -151,9 +164,16 @@ class Scoreboard:
 
     @property
     def counts_tokens(self) -> bool:
-        """Whether the run trains a model on next-token prediction."""
-        learning = self.learning
-        return bool(learning and not self.timing_only and predicts_next_token(learning.data.task))
+        """Whether the run trains or simulates a model of next-token prediction."""
+        if self.simulated_tokens or self.timing_only or self.learning is None:
+            return self.simulated_tokens is not None
+        return predicts_next_token(self.learning.data.task)
+
+    @property
+    def bytes(self) -> float:
+        """The traffic so far, including that between the GPUs of each worker."""
+        within = sum(count() for count in self.bytes_within_workers)
+        return float(self.cluster.fabric.totals['bytes']) + within
 
     @property
     def parameters(self) -> Floats | None:
@@ -249,13 +269,15 @@ class Scoreboard:
         self, losses: Sequence[float], samples: int, steps: float, tokens: int
     ) -> None:
         self.samples += samples
-        self.tokens += tokens
         self.steps += steps
+        self._count_tokens(tokens)
         if self.learning is not None and not self.timing_only:
             self.epochs = self.samples / self.learning.samples_per_epoch
         self.rounds += 1
         self.last_round_at = self.now
-        if self.counts_tokens:  # for the curves that have a point in every round
+        if (
+            self.counts_tokens and not self.timing_only
+        ):  # for the curves that have a point in every round
             self.metric(STORED_AXES['tokens'], self.tokens)
         for hook in self.hooks.round_counted:
             hook()
@@ -270,6 +292,13 @@ class Scoreboard:
         """Advance the round and step counters by *count* without simulating those rounds."""
         self.rounds += count
         self.steps += count
+        self._count_tokens(0)
+
+    def _count_tokens(self, of_data: int) -> None:
+        if rates := self.simulated_tokens:
+            self.tokens = round(rates.per_step * self.steps) + rates.per_sample * self.samples
+        else:
+            self.tokens += of_data
 
     def begin(self) -> None:
         """Evaluate the initial model, so that all learning curves start at the same point."""
@@ -283,7 +312,7 @@ class Scoreboard:
             'rounds': self.rounds,
             'epochs': self.epochs,
             'steps': self.steps,
-            'bytes': float(self.cluster.fabric.totals['bytes']),
+            'bytes': self.bytes,
             'bytes_up': uploaded_bytes(self.cluster),
             **({'tokens': self.tokens} if self.counts_tokens else {}),
             **({'client_seconds': self.client_seconds()} if self.client_seconds else {}),
@@ -297,9 +326,8 @@ class Scoreboard:
 
     def spent(self) -> Cost:
         """Return the time, rounds, traffic, samples and client time of the run so far."""
-        traffic = self.cluster.fabric.totals['bytes']
         client_seconds = self.client_seconds() if self.client_seconds else 0.0
-        return Cost(self.now, self.rounds, traffic, self.samples, client_seconds)
+        return Cost(self.now, self.rounds, self.bytes, self.samples, client_seconds)
 
     def summary(self) -> dict[str, Any]:
         """Return the run's summary: the scores of the kept model, and the run's total costs."""

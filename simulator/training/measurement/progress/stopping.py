@@ -33,7 +33,8 @@ class Stop(Options):
     tokens: Annotated[Count, Gt(0)] | None = None
     """Training tokens of all workers together, such as `20M`, for next-token prediction.
 
-    Padding does not count. The limit is checked after each round.
+    Under `parallelism` and in a timing-only run, these are the tokens of `simulate_as`. Otherwise
+    they are those of the data, without padding. The limit is checked after each round.
     """
     time: Annotated[Seconds, Gt(0)] | None = None
     """Limit on the simulated time."""

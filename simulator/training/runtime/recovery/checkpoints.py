@@ -123,14 +123,6 @@ class Checkpoints:
         }
         return {'goodput': self._seconds['kept'] / elapsed, 'checkpoints': details}
 
-    @property
-    def step_seconds(self) -> float | None:
-        """The mean duration of a training step, in seconds.
-
-        It excludes steps that were rolled back, downtime, and the time spent saving checkpoints.
-        """
-        return self._finished_seconds / self._board.rounds if self._board.rounds else None
-
     def _state(self) -> _Saved:
         board = self._board
         state = deepcopy(self.optimizer_state)
