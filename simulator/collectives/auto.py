@@ -75,4 +75,5 @@ def auto(ranks: Ranks, *, only: Only = None) -> Schedule:
     28
     """
     tree = double_binary_tree(ranks, segments=1, channels=1)
-    return AutoSchedule(*(getattr(tree, field.name) for field in fields(tree)), only=only)
+    columns = {field.name: getattr(tree, field.name) for field in fields(tree)}
+    return AutoSchedule(**columns, only=only)
