@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Sequence
 from math import isclose, prod
+from statistics import fmean
 from typing import Final
 
 from bosphorus.analysis.arrangement.groups import Group
@@ -34,10 +35,30 @@ def describe_bottleneck(_: Criterion, group: Group) -> Phrase:
         if time.fraction(part) >= VISIBLE
     ]
     duration = quantity(time.seconds, 'seconds')
-    return compose('{} takes {}, with {}', time.whole, duration, join_list(parts))
+    clause = compose('{} takes {}, with {}', time.whole, duration, join_list(parts))
+    if 'kept' in time.parts or not (goodput := _goodput(group)):  # useful steps are the goodput
+        return clause
+    return compose('{}, and the goodput is {}', clause, goodput)
+
+
+def _goodput(group: Group) -> str:
+    values = [run.summary['goodput'] for run in group.runs if 'goodput' in run.summary]
+    return share(fmean(values)) if values else ''
 
 
 def explain_gap(criterion: Criterion, pair: Comparison, names: Sequence[Phrase]) -> list[Phrase]:
+    """Give the parts in which two groups differ most, and their goodputs if they have any."""
+    clauses = _differing_parts(criterion, pair, names)
+    behind, ahead = _goodput(pair.behind), _goodput(pair.ahead)
+    if not (ahead and behind) or criterion.by == 'goodput':
+        return clauses
+    goodputs = compose('the goodput is {} {} and {} {}', behind, names[1], ahead, names[0])
+    return [*(compose('{}; {}', clause, goodputs) for clause in clauses), *clauses]
+
+
+def _differing_parts(
+    criterion: Criterion, pair: Comparison, names: Sequence[Phrase]
+) -> list[Phrase]:
     """Give the parts in which two groups differ most, if they account for the gap."""
     if not (breakdowns := break_down(pair.groups)) or criterion.failed_seeds(pair.behind):
         return []

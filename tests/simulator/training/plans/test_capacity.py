@@ -1,5 +1,7 @@
 """Plans count tokens, bytes and time like other runs, and their first screen shows them."""
 
+import re
+
 import pytest
 from click.testing import CliRunner
 
@@ -105,8 +107,8 @@ def test_the_first_screen_gives_days_traffic_and_goodput(tmp_path):
     variants = {'fast': {}, 'sharded': {'parallelism': {'zero': 1}}}
     checkpoint = {'every': '1 h', 'save': '20 min'}
     text = printed(scenario({'tokens': '3T'}, checkpoint=checkpoint, variants=variants), tmp_path)
-    assert all(word in text for word in ('days', 'bytes sent', 'goodput', '0.75'))
-    assert 'useful steps' not in text and ' 0 B' not in text
+    assert all(word in text for word in ('days', 'bytes sent', 'the goodput is 75 %'))
+    assert re.search('limited by .*goodput.* computing +75 %', text) and ' 0 B' not in text
 
 
 def test_zero_3_has_the_stack_fsdp_unless_another_is_named():
