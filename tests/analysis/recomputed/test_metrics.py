@@ -583,7 +583,7 @@ def test_plan_metrics_through_a_link_outage_match_their_recomputation(simulate):
     healthy.check(
         rel=2e-3, tokens_per_second=tokens / step, mfu=tokens * flops / step / 16 / 989e12
     )
-    stored.check(step_seconds=step, goodput=4 * step / (4 * step + 100))
+    stored.check(step_seconds=step + 100 / 4, goodput=4 * step / (4 * step + 100))
     memory = healthy.summary['parallelism']['memory']
     assert memory['parameters'] == pytest.approx(2 * 8.03e9 / 2, rel=1e-3)
     healthy.check(peak_memory_bytes=sum(memory.values()))
