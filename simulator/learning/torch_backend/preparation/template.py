@@ -16,7 +16,7 @@ from bosphorus.simulator.learning.samples.padding import expected_longest, row_l
 from bosphorus.simulator.learning.task import NONE
 from bosphorus.simulator.learning.torch_backend.inputs import InputFormat
 from bosphorus.simulator.learning.torch_backend.lightning.trainer import attach_trainer, trainer_of
-from bosphorus.simulator.learning.torch_backend.objective import STEP_ADVICE, Objective
+from bosphorus.simulator.learning.torch_backend.objective import STEP_ADVICE, Objective, logits_of
 from bosphorus.simulator.learning.torch_backend.placement import move_module, trial_on_cpu
 from bosphorus.simulator.learning.torch_backend.preparation.calls import Calls
 from bosphorus.simulator.learning.torch_backend.preparation.copying import (
@@ -344,6 +344,8 @@ def _first_accepted(
                 accepted = with_loss_padding(module, loss, accepted)
                 is_initialized = _fills_buffers_once(module, accepted, buffers)
                 stack.close()
+                if loss is not None and form.channels_first and form is not formats[-1]:
+                    _try_loss(accepted, loss, outputs)
                 if is_initialized := is_initialized or _tensor_shapes(module) != shapes:
                     initial = Snapshot([module])
                 if original is not None and not inputs.data.is_builtin:
@@ -355,6 +357,13 @@ def _first_accepted(
         except Exception as error:  # noqa: BLE001 - the user's code can raise anything
             failures.append((inputs, getattr(batch, 'shape', None), error))
     raise _first_failure(module, failures)
+
+
+def _try_loss(inputs: InputFormat, loss: Any, outputs: Any) -> None:
+    """Let a user's loss fail on the extra axis that a module of rows keeps from (N, 1, H, W)."""
+    if getattr(logits_of(outputs), 'ndim', 0) > 2:
+        with seeded(0):
+            Objective(inputs, loss, outputs)
 
 
 def _first_failure(module: Any, failures: list[tuple[InputFormat, Any, Exception]]) -> Exception:

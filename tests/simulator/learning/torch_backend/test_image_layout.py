@@ -161,6 +161,21 @@ def test_images_come_last_if_the_module_fails_on_channels_first():
     assert_like_plain_loop(run(module, data), module, split(LAST, 25))
 
 
+class AveragingRows(nn.Linear):
+    def forward(self, images):
+        return super().forward(images).mean(1)
+
+
+@pytest.mark.parametrize('loss', [None, functional.cross_entropy], ids=['default', 'custom'])
+def test_gray_images_lose_their_channel_if_the_loss_fails_on_it(loss):
+    data, (inputs, targets, test_inputs, test_targets) = bundled_digits()
+    module = AveragingRows(8, 10)
+    results = run(bosphorus.Trainable(module, loss=loss), data)
+    assert_like_plain_loop(
+        results, module, (inputs[:, 0], targets, test_inputs[:, 0], test_targets)
+    )
+
+
 @pytest.mark.parametrize(
     ('name', 'container'), [('cifar10', Permuting), ('unstated', nn.Sequential)]
 )
