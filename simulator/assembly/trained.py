@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Mapping
+from math import prod
 from pathlib import Path
 from typing import Any, NamedTuple
 
@@ -11,22 +12,25 @@ from pydantic import ValidationError
 from ruamel.yaml import YAML
 from ruamel.yaml.error import YAMLError
 
-from bosphorus.simulator.assembly.datasets import dataset_of, with_options
+from bosphorus.simulator.assembly.datasets import dataset_of, load_dataset, with_options
 from bosphorus.simulator.assembly.model import build_model
 from bosphorus.simulator.assembly.model_files import find_model_file, read_model
 from bosphorus.simulator.assembly.relocation import relocate
 from bosphorus.simulator.assembly.stored_plugins import require_stored_plugins
 from bosphorus.simulator.diagnostics.errors import DataError, RunFolderError
+from bosphorus.simulator.diagnostics.notices import collect_warnings
 from bosphorus.simulator.keys.document import parse, read_text
 from bosphorus.simulator.keys.schema import Scenario
 from bosphorus.simulator.learning import Dataset, Model, Task
 from bosphorus.simulator.learning.arrays import Floats
+from bosphorus.simulator.learning.data.downloads import without_downloads
 from bosphorus.simulator.learning.models.layout import (
     FORMER_LAYOUT,
     check_axis_order,
     layout,
     restore,
 )
+from bosphorus.simulator.registry import DATA
 from bosphorus.simulator.results.formats.format12_weights import has_former_layout
 from bosphorus.simulator.results.formats.stored_scenarios import current_scenario, scenario_of_model
 from bosphorus.simulator.results.traces import read_manifest, stored_format
@@ -111,10 +115,28 @@ def _stored_vocab_size(model: Model, task: Task, arrays: Mapping[str, Any]) -> i
     return None
 
 
-def reject_former_layout(scenario: Mapping[str, Any], arrays: Mapping[str, Any]) -> None:
+def reject_former_layout(
+    folder: Path, scenario: Mapping[str, Any], arrays: Mapping[str, Any]
+) -> None:
     """Raise a `DataError` if a run's weights would read torchvision's images in the wrong order."""
-    if has_former_layout(scenario, arrays):
+    if has_former_layout(scenario, arrays, lambda: _color_values(folder)):
         raise DataError(FORMER_LAYOUT)
+
+
+def _color_values(folder: Path) -> int:
+    """Return the number of values per sample of a Hugging Face run, or 0 without color images."""
+    manifest = read_manifest(folder)
+    try:
+        with without_downloads(), collect_warnings(propagate=False):
+            stored = relocate(scenario_as_run(folder), folder, manifest).scenario
+            choice = with_options(DATA.read(stored['learning']['data']), keep_ids=True)
+            data = load_dataset(choice, manifest['seed'])
+    except DataError as error:
+        raise DataError(
+            "The export needs the run's dataset, because the weights are from Bosphorus 0.15.0 or "
+            f'earlier and may read images with channels last. {error}'
+        ) from None
+    return prod(data.task.inputs) if data.has_known_layout and len(data.task.inputs) == 3 else 0
 
 
 def scenario_as_run(folder: Path) -> dict[str, Any]:

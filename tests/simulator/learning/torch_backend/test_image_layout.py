@@ -1,5 +1,6 @@
 """A module gets images as from torchvision, and its exported weights work in plain PyTorch."""
 
+import shutil
 from pathlib import Path
 
 import numpy as np
@@ -195,6 +196,12 @@ def export(folder, file='weights.safetensors'):
     return CliRunner().invoke(main, ['export', str(folder), '--weights', file])
 
 
+def store_as_earlier_release(folder):
+    with np.load(folder / 'model.npz') as stored:  # up to 0.15.0, it lacks the shape
+        earlier = {key: stored[key] for key in stored if key != 'input_shape'}
+    np.savez(folder / 'model.npz', **earlier)
+
+
 @pytest.mark.parametrize('start', ['folder', 'export'])
 def test_weights_that_were_trained_in_another_order_are_rejected(start):
     unstated, _ = archive(LAST, LAST)
@@ -222,9 +229,7 @@ def test_weights_of_earlier_releases_are_rejected_if_their_order_differs(name, b
     data, arrays = DATASETS[name]()
     module = build(*arrays[0].shape[1:3])
     [folder] = run(module, data).folders
-    with np.load(folder / 'model.npz') as stored:  # up to 0.15.0, it lacks the shape
-        earlier = {key: stored[key] for key in stored if key != 'input_shape'}
-    np.savez(folder / 'model.npz', **earlier)
+    store_as_earlier_release(folder)
     safetensors.save_file(module.state_dict(), 'earlier.safetensors', {'creator': 'Bosphorus'})
     safetensors.save_file(module.state_dict(), 'own.safetensors')
 
@@ -237,3 +242,26 @@ def test_weights_of_earlier_releases_are_rejected_if_their_order_differs(name, b
                 run(module, data, start=start)
         else:
             assert total(run(module, data, start=start), 'rounds') == STEPS
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize(
+    ('shape', 'is_rejected'), [((4, 5, 3), True), ((6, 10), False), ((60,), False)], ids=str
+)
+def test_the_export_of_earlier_weights_looks_at_a_hugging_face_dataset(shape, is_rejected):
+    import datasets
+    from PIL import Image
+
+    values = np.random.default_rng(0).integers(0, 256, (20, *shape), np.uint8)
+    inputs = [*map(Image.fromarray, values)] if len(shape) > 1 else values / 255
+    datasets.Dataset.from_dict({'x': inputs, 'label': [0, 1] * 10}).save_to_disk('saved')
+    module = nn.Sequential(nn.Flatten(), nn.Linear(60, 2))
+    [folder] = run(module, {'huggingface': {'path': 'saved'}}).folders
+    store_as_earlier_release(folder)
+
+    assert ('Train it again' in export(folder).output) == is_rejected
+    assert Path('weights.safetensors').exists() != is_rejected
+    shutil.rmtree('saved')
+    result = export(folder)
+    assert result.exit_code == 2
+    assert "needs the run's dataset" in result.output
