@@ -62,6 +62,8 @@ def may_be_id(name: str, values: NDArray[Any]) -> bool:
     (True, True)
     >>> may_be_id('year', np.arange(20) // 5)
     False
+    >>> may_be_id('x', -np.arange(20)), may_be_id('x', np.r_[0:9, np.nan, 9:20])
+    (True, True)
     """
     if ID_NAME.search(name):
         return True
@@ -71,10 +73,13 @@ def may_be_id(name: str, values: NDArray[Any]) -> bool:
         cells = values[:1000].tolist()
         is_text = 2 * sum(' ' in str(cell) for cell in cells) > len(cells)  # it needs a tokenizer
         return not is_text and len({*cells}) == len(cells)
-    if (values[:100] % 1).any() or (values % 1).any():  # the first test is only faster
+    values = values[np.isfinite(values)]  # an id may be missing
+    # Testing the first hundred is only faster.
+    if len(values) < _MIN_ID_ROWS or (values[:100] % 1).any() or (values % 1).any():
         return False
     steps = np.diff(values.astype(float))
-    return bool((steps >= 0).all() and 2 * np.count_nonzero(steps) > len(values))
+    is_sorted = (steps >= 0).all() or (steps <= 0).all()
+    return bool(is_sorted and 2 * np.count_nonzero(steps) > len(values))
 
 
 def describe_ids(names: list[str]) -> str:

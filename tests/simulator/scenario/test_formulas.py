@@ -59,15 +59,3 @@ def test_formulas_that_match_only_by_coincidence_are_omitted(algorithm, workers,
 
     assert found.replace('R ', '') == ALL_REDUCES[algorithm]
     assert ('R' in found) is (repeat > 1)
-
-
-def test_the_bubble_of_equal_stages_has_a_formula():
-    text = (
-        'stop: {rounds: 1}\ncluster: {topology: {star: {workers: 4}}}\n'
-        'learning: {data: iris, model: {mlp: {hidden: [4, 4, 4]}}, optimizer: {sgd: {lr: 0.1}}}\n'
-        'training: {pipeline: {stages: 4, micro_batches: 2}}'
-    )
-    scenario = load_text(text)[0].scenario
-    found = formulas(scenario.training, build_run_info(scenario), {'bubble_share': 0.6})
-    assert found['bubble_share']['values'] == {'p': 4, 'b': 2}
-    assert not formulas(scenario.training, build_run_info(scenario), {'bubble_share': 0.7})

@@ -30,7 +30,7 @@ def test_a_lead_over_auto_gets_a_caveat_that_a_ring_as_the_baseline_removes(
         return caveat(simulate(tmp_path, cluster, variants=variants))
 
     assert reason in compared_with('auto')
-    assert 'replace algorithm: auto with ring' in compared_with('auto').replace('`', '')
+    assert 'use algorithm: auto in both or in neither' in compared_with('auto').replace('`', '')
     assert 'auto' not in compared_with('ring')
 
 
