@@ -40,6 +40,4 @@ def _identify_model(group: Group) -> tuple[object, ...]:
 
 def _has_custom_loss(group: Group) -> bool:
     model = group.first.manifest.get('model') or {}
-    # Runs before format 7 lack the flag. They have a hash, or only the function's name.
-    is_marked = any(model.get(key) for key in ('has_custom_loss', 'loss_digest', 'loss_hash'))
-    return is_marked or model.get('loss_name') not in _BUILT_IN
+    return bool(model.get('has_custom_loss')) or model.get('loss_name') not in _BUILT_IN
