@@ -128,7 +128,7 @@ def run(made, folder):
     """Do the run of a scenario that is right; return its summary."""
     assert not messages(made)
     with RunFolder(folder).writing(Identity('0' * 12, 'a', 'base', {}, 0, '')) as claimed:
-        return claimed.finish(execute(SimpleNamespace(scenario=made), folder))
+        return claimed.finish(execute(SimpleNamespace(scenario=made, resolved={}), folder))
 
 
 def model(folder):
