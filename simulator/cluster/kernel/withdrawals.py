@@ -18,6 +18,7 @@ from bosphorus.simulator.cluster.kernel.constants import (
     FAIR,
     LEAVING,
     NONE,
+    SAME,
     TASK_GONE,
     entry,
     inner,
@@ -34,7 +35,8 @@ def renew_connection(w, s):
     slots = slots_of(w)
     for other in range(w.fresh_slot):
         if is_in_flight(slots[other]) and slots[other].route == slots[s].route:
-            reservations_of(w)[other].bandwidth = 0.0
+            # `replan` looks for a changed bandwidth, and retimes from the former one.
+            reservations_of(w)[other].bandwidth *= 1.0 - SAME
     touch(w, np.int64(path_of(w)[slots[s].path]))
 
 

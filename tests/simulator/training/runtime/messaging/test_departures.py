@@ -144,6 +144,20 @@ def test_over_tcp_a_canceled_message_does_not_hold_the_connection(exchange, shar
     assert 1 < arrival < 1.6  # headers add about 5 %
 
 
+@pytest.mark.parametrize('sharing', SHARING)
+def test_the_window_limits_the_messages_behind_a_canceled_one(exchange, sharing):
+    def send(node):
+        first, *_ = [node.send(1, 'data', index=index, size=30e6) for index in range(3)]
+        yield node.sleep(2)  # slow start has ended
+        first.cancel()
+
+    link = {'bandwidth': '10 Gb/s', 'latency': '50 ms'}
+    run = exchange(send, transport='tcp', link=link, sharing=sharing)
+    # A message takes 2 s at 3 MB per round trip of 0.2 s, up to the latency.
+    assert run.arrivals == pytest.approx({1: 4, 2: 6}, abs=0.15)
+    assert not any('failed' in text for text in run.warnings)
+
+
 @pytest.mark.parametrize(('transport', 'loss'), [('ideal', 'message_loss'), ('tcp', 'packet_loss')])
 def test_under_loss_every_awaited_message_arrives(exchange, transport, loss):
     def send(node):
