@@ -58,6 +58,8 @@ def estimate_step_seconds(row: TrainingRow, constants: DeviceProfile) -> Numbers
     sends = 2 * (plan.pipeline - 1) * _send_seconds(row, profile)
     sends *= 1 + (plan.micro_batches - 1) / plan.pipeline * (plan.virtual_stages == 1)
     passes = plan.micro_batches * slowest + (total - slowest) / plan.virtual_stages
+    if plan.micro_batches < plan.pipeline:  # too few to fill the bubble by interleaving
+        passes = total + (plan.micro_batches - 1) * slowest / plan.virtual_stages
 
     update, last = update_cost(model, plan, profile, 0), backward[chunks[0]]
     gradients = traffic(update.gradients)

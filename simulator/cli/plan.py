@@ -85,7 +85,10 @@ def plan(
     click.echo(fill(' '.join(result.margins), 100, break_on_hyphens=False) + '\n')
     device, chosen = scenario.cluster.device, filter(None, [result.ranking[0], result.safe])
     if device.preset and not device.stack and any(ranked.plan.zero == 3 for ranked in chosen):
-        click.echo('To get these times with `zero: 3`, set `cluster.device.stack: megatron`.\n')
+        click.echo(
+            'All plans have the stack megatron, but by default `zero: 3` runs as fsdp, which is '
+            'slower.\nSet `cluster.device.stack` to the one that you use, and search again.\n'
+        )
     _show_choice(rows[0], safe)
 
 

@@ -68,7 +68,9 @@ def test_a_failed_run_reports_its_cause_and_the_others_continue(
     assert none is None
     assert [read_summary(job.folder)['status'] for job in todo] == ['failed', 'failed', 'finished']
     manifest = read_manifest(todo[0].folder)
-    assert place.endswith(manifest['error'])  # without the folders above the project
+    assert place.endswith(
+        manifest['error'].removeprefix('...')
+    )  # for the folders above the project
     assert Path(place).name in manifest['error']
     assert 'misbehave' in manifest['traceback']
     assert read_manifest(todo[1].folder)['error'] == stall.splitlines()[0]

@@ -56,7 +56,10 @@ def test_a_failure_costs_the_unsaved_steps_the_wait_and_the_restart(
     expected = {'kept': 25 * step, 'saving': 14, 'lost': 3.5 * step, 'down': waiting + 30}
     assert summary['checkpoints']['seconds'] == pytest.approx(expected)
     assert summary['goodput'] == pytest.approx(25 * step / sum(expected.values()))
-    assert (summary['rounds'], summary['step_seconds']) == (25, pytest.approx(step))
+    assert (summary['rounds'], summary['step_seconds']) == (
+        25,
+        pytest.approx(sum(expected.values()) / 25),
+    )
 
 
 def test_failures_during_a_save_and_during_a_restart(run, trace):
@@ -87,7 +90,7 @@ def test_goodput_follows_dalys_formula(run):
     daly = interval / (mtbf * exp(restart / mtbf) * expm1((interval + save) / mtbf))
     assert summary['checkpoints']['interval'] == pytest.approx(interval)
     assert summary['goodput'] == pytest.approx(daly, abs=0.015)
-    kept = summary['rounds'] * summary['step_seconds']
+    kept = summary['rounds'] * summary['predicted']['step_seconds']
     assert kept / summary['simulated_seconds'] == pytest.approx(summary['goodput'], abs=1e-3)
 
 

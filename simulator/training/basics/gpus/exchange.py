@@ -52,6 +52,8 @@ class Exchanges:
         count = sum(call.repeats for call in calls)
         return Volume(size, size, count * (self._profile.call_seconds + self._latency))
 
+    sent = volume
+
     def seconds(self, volume: Volume) -> float:
         """Return the time to transfer the given traffic on an idle network."""
         return float(volume.inside * self.flows.byte_seconds.max() + volume.latency)

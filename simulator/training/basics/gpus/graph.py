@@ -381,7 +381,9 @@ class StepGraph:
         flows = rings.flows
         volumes = np.array([rings.volume(sequence, self._plan.algorithm) for sequence in calls])
         inside, across, latency = volumes[index].T
-        total = flows.weight * np.where(flows.crosses, across.sum(), inside.sum())
+        sent = np.array([rings.sent(sequence, self._plan.algorithm) for sequence in calls])
+        sent_inside, sent_across, _ = sent[index].sum(axis=0)
+        total = flows.weight * np.where(flows.crosses, sent_across, sent_inside)
         self.bytes[dimension] += float(total.sum())
         self.simulated.append((flows, chosen, float(inside.sum())))
         sizes = flows.weight[chosen, None] * np.where(flows.crosses[chosen, None], across, inside)

@@ -62,6 +62,7 @@ class GpuGroup:
         self.steps = 0
         self._ended_steps = 0.0  # a crash ends a step partway
         self._running = 0, 0.0, 0.0  # the latest steps, their start and their duration
+        self._pace = 0.0, 0.0, 1.0  # the last change of speed, `_paced_time` then, and the speed
         self.totals: Floats = np.zeros(1)
         self._rates = np.ones(len(self.gpus))
         self._degradations: dict[bytes, Degradation] = {}
@@ -107,7 +108,7 @@ class GpuGroup:
         """
         seconds = self._steps_seconds(steps, scale)
         self._end_steps()
-        self._running = steps, self._cluster.clock.now, seconds
+        self._running = steps, self._paced_time(), seconds
         return seconds
 
     def sent_bytes(self) -> float:
@@ -116,10 +117,15 @@ class GpuGroup:
 
     def _executed_steps(self) -> float:
         steps, start, seconds = self._running
-        elapsed = self._cluster.clock.now - start
+        elapsed = self._paced_time() - start
         # The clock's rounding must not leave a finished step short of its last bytes.
         fraction = 1.0 if elapsed >= seconds * (1 - 1e-9) else elapsed / seconds
         return self._ended_steps + steps * fraction
+
+    def _paced_time(self) -> float:
+        """Return the time of a clock that faults slow down as they do the group."""
+        since, paced, rate = self._pace
+        return paced + rate * (self._cluster.clock.now - since)
 
     def _end_steps(self) -> None:
         self._ended_steps, self._running = self._executed_steps(), (0, 0.0, 0.0)
@@ -255,6 +261,7 @@ class GpuGroup:
         now = self._cluster.clock.now
         is_stalled = bool(is_stopped) and self.leader not in self._cluster.down
         self._cluster.tracer.set_stalled(self.leader, now, is_stalled=is_stalled)
+        self._pace = now, self._paced_time(), rate
         self._is_pacing = True
         fabric.set_device_rate(now, self.leader, rate)
         self._is_pacing = False

@@ -24,7 +24,13 @@ from bosphorus.simulator.collectives.pipelined import (
     ring_and_tree_latency,
     switch_latency,
 )
-from bosphorus.simulator.collectives.tuning import Links, Volume, call_volume, hop_seconds
+from bosphorus.simulator.collectives.tuning import (
+    Links,
+    Volume,
+    call_volume,
+    hop_seconds,
+    sent_volume,
+)
 from bosphorus.simulator.learning.arrays import Floats, Integers
 from bosphorus.simulator.training.basics.gpus.costs import Call
 from bosphorus.simulator.training.basics.gpus.plan import Algorithm
@@ -175,6 +181,14 @@ class Rings:
                 is_all_reduce, call.size, self._links, self._profile, 'ring'
             ):
                 self._switches.peak_load = max(self._switches.peak_load, self._peak_load)
+        return Volume(*total.tolist())
+
+    def sent(self, calls: Iterable[Call], algorithm: Algorithm) -> Volume:
+        """Like `volume`, for the bytes that are really sent."""
+        total = np.zeros(3)
+        for kind, size, repeats, _ in calls:
+            one = sent_volume(kind == 'all_reduce', size, self._links, self._profile, algorithm)
+            total += repeats * np.array(one)
         return Volume(*total.tolist())
 
     @cached_property

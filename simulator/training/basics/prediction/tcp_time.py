@@ -17,9 +17,7 @@ from bosphorus.simulator.cluster.networking.tcp import PAYLOAD_FRACTION
 from bosphorus.simulator.learning.arrays import Floats, Integers
 from bosphorus.simulator.training.basics.run_info import RunInfo
 
-MAX_REPEATS = (
-    32  # of a step; further repeats are assumed to take as long as the later half of these
-)
+MAX_REPEATS = 32  # of a step; further repeats take as long as the later half of these
 MAX_CALLS = 16  # enough for TCP connections to leave slow start
 
 

@@ -275,9 +275,7 @@ class Scoreboard:
             self.epochs = self.samples / self.learning.samples_per_epoch
         self.rounds += 1
         self.last_round_at = self.now
-        if (
-            self.counts_tokens and not self.timing_only
-        ):  # for the curves that have a point in every round
+        if self.counts_tokens and not self.timing_only:  # for curves with a point in every round
             self.metric(STORED_AXES['tokens'], self.tokens)
         for hook in self.hooks.round_counted:
             hook()

@@ -103,7 +103,8 @@ def test_the_metrics_do_not_depend_on_what_is_recorded(simulate):
 
 def test_a_plan_measures_the_traffic_between_its_workers(simulate):
     summary = simulate(base=PLAN, training='all_reduce').summary
-    assert summary['node_bytes_per_round'] == pytest.approx(summary['bytes'] / 3 / 2)
+    within = sum(summary['parallelism']['step_bytes'].values())
+    assert summary['node_bytes_per_round'] == pytest.approx(summary['bytes'] / 3 / 2 - within)
     assert 0 < summary['link_utilization'] < 1
     alone = simulate({'parallelism.data': 4}, PLAN)
     assert not {'node_bytes_per_round', 'link_utilization'} & alone.summary.keys()

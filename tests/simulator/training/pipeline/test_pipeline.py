@@ -35,7 +35,7 @@ def test_the_bubble_of_equal_stages_on_free_links_matches_its_formula(
     equal = scenario(workers=stages, cluster=slower if stages > 1 else None, **options)
     summary = run(equal, tmp_path)
     share = bubble_share(stages, micro_batches)
-    assert summary['measured']['idle_share'] == pytest.approx(share, abs=1e-9)
+    assert summary['predicted']['idle_share'] == pytest.approx(share, abs=1e-9)
     assert summary['bubble_share'] == pytest.approx(share, abs=1e-9)
     assert summary['measured']['idle_share'] == pytest.approx(share, abs=1e-9)
     spans = table(tmp_path, 'spans')

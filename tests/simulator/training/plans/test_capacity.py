@@ -1,7 +1,5 @@
 """Plans count tokens, bytes and time like other runs, and their first screen shows them."""
 
-import re
-
 import pytest
 from click.testing import CliRunner
 
@@ -87,6 +85,15 @@ def test_bytes_are_those_of_the_rings_between_all_gpus(changes, vectors):
     assert result['bytes'] / result['rounds'] == pytest.approx(vectors * 4 * PARAMETERS, rel=0.02)
 
 
+@pytest.mark.parametrize('workers', [8, 16])
+def test_a_plan_sends_what_ddp_sends(workers):
+    cluster = {'topology': {'gpu_nodes': {'workers': workers}}, 'device': 'A100'}
+    plan = summary(scenario({'steps': 2}, cluster))
+    ddp = scenario({'steps': 2}, cluster, {'batch_size': 1}, parallelism=None, training='ddp')
+    ddp['training'] = {'ddp': {'buckets': 1}}
+    assert plan['bytes'] == pytest.approx(summary(ddp)['bytes'], rel=0.02)
+
+
 def failing(tmp_path, **changes):
     (tmp_path / 'down.csv').write_text('device,from,to\n1,1,4\n')
     faults = {'faults': [{'node_failures': {'trace': 'down.csv'}}]}
@@ -103,12 +110,19 @@ def test_an_outage_of_half_the_run_doubles_the_step_and_halves_the_traffic(tmp_p
     assert result['bytes'] / healthy['bytes'] == pytest.approx(0.5, abs=0.02)
 
 
+def test_a_slowed_worker_sends_less_in_an_unfinished_round():
+    changes = TWO_WORKERS | {'training': {'diloco': {'inner_steps': 1000}}}
+    slow = {'faults': [{'slow_device': {'devices': [*range(16)], 'factor': 10, 'at': '0 s'}}]}
+    healthy, slowed = (summary(scenario({'time': '1 s'}, own, **changes)) for own in ({}, slow))
+    assert 0.1 <= slowed['bytes'] / healthy['bytes'] < 0.2  # links keep their speed
+
+
 def test_the_first_screen_gives_days_traffic_and_goodput(tmp_path):
     variants = {'fast': {}, 'sharded': {'parallelism': {'zero': 1}}}
     checkpoint = {'every': '1 h', 'save': '20 min'}
     text = printed(scenario({'tokens': '3T'}, checkpoint=checkpoint, variants=variants), tmp_path)
     assert all(word in text for word in ('days', 'bytes sent', 'the goodput is 75 %'))
-    assert re.search('limited by .*goodput.* computing +75 %', text) and ' 0 B' not in text
+    assert 'limited by: computing; goodput: 75 %' in text and ' 0 B' not in text
 
 
 def test_zero_3_has_the_stack_fsdp_unless_another_is_named():
@@ -118,6 +132,9 @@ def test_zero_3_has_the_stack_fsdp_unless_another_is_named():
         assert result['parallelism']['stack'] == stack
     with pytest.raises(bosphorus.ScenarioError, match='Name the stack'):
         summary(scenario({'steps': 1}, vary={'parallelism.zero': [1, 3]}))
+    variants = {'ddp': {'training': 'ddp'}, 'sharded': {'parallelism': plan}}
+    with pytest.raises(bosphorus.ScenarioError, match='Name the stack'):
+        summary(scenario({'steps': 1}, parallelism=None, variants=variants))
 
 
 def zero_bubble(stages, micro_batches, devices):
@@ -166,13 +183,12 @@ def test_a_split_backward_pass_is_not_recomputed_for_free():
 
 @pytest.mark.torch
 @pytest.mark.parametrize(('devices', 'virtual'), [(2, 2), (4, 2), (4, 3)])
-def test_interleaving_has_the_order_of_pytorch(torch, devices, virtual):
-    from torch.distributed.pipelining import schedules
-
+def test_interleaving_has_the_order_of_pytorch(devices, virtual):
     from bosphorus.simulator.training.basics.gpus.passes import interleaving_error
     from bosphorus.simulator.training.basics.gpus.plan import ParallelPlan
     from bosphorus.simulator.training.basics.gpus.schedules import one_f_one_b
 
+    schedules = pytest.importorskip('torch.distributed.pipelining.schedules')
     for count in range(1, 20):
         theirs = object.__new__(schedules.ScheduleInterleaved1F1B)
         rounds = max(1, count // devices)

@@ -160,7 +160,7 @@ def test_every_key_changes_time_or_memory(run, run_once, key):
         ({'parallelism.global_batch_size': 30}, '4 x 1 = 4, found 30. Use 32'),
         ({'parallelism.layers': [10, 10]}, "model's 24 layers, found 20"),
         ({'parallelism.virtual_stages': 14}, "28 exceeds the model's 24 layers"),
-        ({'parallelism.virtual_stages': 2, 'parallelism.global_batch_size': 12}, 'multiple of 8'),
+        ({'parallelism.virtual_stages': 2, 'parallelism.global_batch_size': 20}, 'multiple of 8'),
         (
             {'parallelism.virtual_stages': 2, 'parallelism.schedule': 'gpipe'},
             'requires `schedule: 1f1b`',
