@@ -14,6 +14,7 @@ from bosphorus.simulator.collectives.double_tree import (
 from bosphorus.simulator.collectives.prediction import Prediction
 from bosphorus.simulator.collectives.ranks import Ranks
 from bosphorus.simulator.collectives.schedule import Schedule
+from bosphorus.simulator.diagnostics.messages import no_effect
 from bosphorus.simulator.diagnostics.notices import warn
 from bosphorus.simulator.registry import CollectiveProperties
 
@@ -45,7 +46,8 @@ def predict_auto(
 def _warn_of_one_machine(info: Any, /, *, only: Only = None) -> None:
     network = info.network
     if only and network is not None and not np.ptp(network.machine_ids[info.hosts]):
-        warn(f'`only: {only}` has no effect, because one machine has no tree.', kind='no_effect')
+        message = f'`only: {only}` has no effect, because one machine has no tree.'
+        warn(no_effect(message, 'training.algorithm'))
 
 
 @CollectiveProperties(predict=predict_auto, simulated_as_flows=True, warnings=_warn_of_one_machine)

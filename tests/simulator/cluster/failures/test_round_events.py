@@ -76,7 +76,9 @@ def test_a_plan_that_skips_equal_steps_crashes_once_at_the_round(run):
     }
     crashed = run({'crash': {'devices': 0, 'at': '1237 rounds', 'until': '1 h'}}, **plan)
     [outage] = crashed.table('spans').query('activity == "down"').itertuples()
-    assert outage.start_ns / 1e9 == pytest.approx(1237 * crashed.summary['step_seconds'])
+    assert outage.start_ns / 1e9 == pytest.approx(
+        1237 * crashed.summary['predicted']['step_seconds']
+    )
 
 
 @pytest.mark.parametrize(

@@ -238,3 +238,10 @@ def test_the_ring_and_the_tree_of_nccl_can_be_selected(only, vectors):
     seconds = result['measured']['collective_seconds']
     assert seconds == pytest.approx(vectors * 256e6 / 12.5e9, rel=0.02)
     assert result['predicted']['collective_seconds'] == pytest.approx(seconds, rel=0.01)
+
+
+def test_one_machine_has_no_tree_to_select():
+    cluster = {'topology': {'gpu_nodes': {'workers': 8}}}
+    training = {'collective': {'algorithm': {'auto': {'only': 'tree'}}, 'bytes': '1 MB'}}
+    with pytest.warns(bosphorus.BosphorusWarning, match='one machine has no tree'):
+        summary({'name': 'nccl', 'cluster': cluster, 'training': training})
