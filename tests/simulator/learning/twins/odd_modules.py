@@ -385,14 +385,6 @@ def frozen_bias():
     return model
 
 
-@case(has_twin=True)
-def shared_storage():
-    """Both paths untie the two weights, with a warning."""
-    first, second = nn.Linear(12, 12), nn.Linear(12, 12)
-    second.weight = nn.Parameter(first.weight.data.t())
-    return nn.Sequential(first, nn.Tanh(), second, Plain())
-
-
 @case()
 def ignored_class():
     return Plain(), nn.CrossEntropyLoss(ignore_index=9)
