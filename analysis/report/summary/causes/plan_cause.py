@@ -12,7 +12,6 @@ from bosphorus.analysis.causes.plans import VISIBLE, Breakdown, break_down
 from bosphorus.analysis.ranking.measures import Criterion
 from bosphorus.analysis.report.summary.outcomes import SAME_TIME, Comparison
 from bosphorus.analysis.report.summary.sentence import (
-    EMPTY,
     Phrase,
     compose,
     join_list,
@@ -24,10 +23,10 @@ _DIMENSIONS: Final = ('tensor', 'pipeline', 'data', 'context')
 _USEFUL: Final = ('compute', 'kept')
 
 
-def describe_bottleneck(_: Criterion, group: Group) -> Phrase:
-    """Give the largest parts of a group's time."""
+def describe_bottleneck(group: Group) -> list[Phrase]:
+    """Give the largest parts of a group's time, with its goodput and, in short, without it."""
     if not (breakdowns := break_down([group])):
-        return EMPTY
+        return []
     [time] = breakdowns
     parts = [
         f'{share(time.fraction(part))} for {time.noun(part)}'
@@ -37,8 +36,8 @@ def describe_bottleneck(_: Criterion, group: Group) -> Phrase:
     duration = quantity(time.seconds, 'seconds')
     clause = compose('{} takes {}, with {}', time.whole, duration, join_list(parts))
     if 'kept' in time.parts or not (goodput := _goodput(group)):  # useful steps are the goodput
-        return clause
-    return compose('{}, and the goodput is {}', clause, goodput)
+        return [clause]
+    return [compose('{}, and the goodput is {}', clause, goodput), clause]
 
 
 def _goodput(group: Group) -> str:
