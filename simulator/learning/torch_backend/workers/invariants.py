@@ -10,6 +10,7 @@ import numpy as np
 
 from bosphorus.simulator.diagnostics.errors import DataError
 from bosphorus.simulator.diagnostics.notices import warn
+from bosphorus.simulator.host.process import reproducible_torch
 from bosphorus.simulator.learning.arrays import Floats
 from bosphorus.simulator.learning.torch_backend.preparation.caveats import warn_about_model
 from bosphorus.simulator.learning.torch_backend.preparation.template import Template
@@ -95,6 +96,7 @@ class Invariants:
         return flatten(results)
 
 
+@reproducible_torch()  # the last bits of a sum depend on the number of threads
 def _fingerprints(module: Any) -> dict[str, str]:
     """Return a text per tensor that changes with its values, its gradient or its flag."""
     from torch.nn.parameter import is_lazy
