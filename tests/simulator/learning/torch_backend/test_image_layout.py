@@ -123,7 +123,7 @@ def run(module, data, **learning):
 
 
 def assert_like_plain_loop(results, module, arrays):
-    inputs, test_inputs = (torch.tensor(array).float() for array in arrays[::2])
+    inputs, test_inputs = (torch.tensor(array).float().contiguous() for array in arrays[::2])
     targets, test_targets = (torch.tensor(array).long() for array in arrays[1::2])
     plain_loop(module, lambda own: functional.cross_entropy(own(inputs), targets))
     weights = exported(results.folders[0])
