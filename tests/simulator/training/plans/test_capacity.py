@@ -4,8 +4,10 @@ import pytest
 from click.testing import CliRunner
 
 import bosphorus
+from bosphorus.analysis.report.tables.results import everything
 from bosphorus.simulator.cli import main
 from bosphorus.simulator.scenario.spec import to_yaml
+from tests.analysis.causes.gpu_clusters import study_of
 
 pytestmark = [pytest.mark.slow, pytest.mark.filterwarnings('ignore::UserWarning')]
 
@@ -92,6 +94,13 @@ def test_a_plan_sends_what_ddp_sends(workers):
     ddp = scenario({'steps': 2}, cluster, {'batch_size': 1}, parallelism=None, training='ddp')
     ddp['training'] = {'ddp': {'buckets': 1}}
     assert plan['bytes'] == pytest.approx(summary(ddp)['bytes'], rel=0.02)
+
+
+def test_a_stored_plan_without_counted_bytes_is_not_said_to_send_none():
+    study = study_of(bosphorus.run(scenario({'steps': 2}), progress=False))
+    assert 'bytes sent' in everything(study).head
+    study.groups[0].first.summary['bytes'] = 0.0  # as up to format 12
+    assert 'bytes sent' not in everything(study).head
 
 
 def failing(tmp_path, **changes):
