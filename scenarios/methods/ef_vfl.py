@@ -6,7 +6,7 @@ Feedback", 2025. This is the variant with private labels, which only the server 
 Authors' code: Valdeira/EF-VFL at a481963. Differences:
 
 - A party has a block of consecutive features. Their parties have the quadrants of an image.
-- Each batch is sampled anew, from a seed that all nodes share.
+- Each batch is sampled independently, from a seed that all nodes share.
 - The server returns a gradient to each party, although these are equal if it averages embeddings.
 
 The module needs one of its `bottoms` per party, and a `head` that takes all their embeddings.

@@ -45,7 +45,7 @@ def simulated_tokens(scenario: Scenario, graph: nx.Graph[int]) -> SimulatedToken
 
 
 def stop_of(scenario: Scenario, graph: nx.Graph[int]) -> Stop:
-    """Return a run's stopping conditions. A plan's tokens are steps, whatever its proxy reads."""
+    """Return a run's stopping conditions. A plan's token budget is converted to steps."""
     stop, rates = scenario.stop, simulated_tokens(scenario, graph)
     if not (stop.tokens and rates and rates.per_step):
         return stop

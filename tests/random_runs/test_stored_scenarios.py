@@ -67,7 +67,7 @@ def run_first_accepted(seed, tmp_path):
 
 
 def derived_scenarios(file):
-    """Return what `--what-if` would run for a file, the controls of an attack included."""
+    """Return the runs of `--what-if` for a file, including the controls of an attack."""
     [spec] = load(file)
     runs = [*control_runs(spec), *changed_runs(spec, 'time_to_accuracy').values()]
     return [run.resolved for run in runs]

@@ -1,6 +1,6 @@
 """Warn if nodes send faster than their links deliver.
 
-Many messages in transit are no sign of that: a server may have one per client, and an algorithm may
+Many messages in transit do not prove that: a server may have one per client, and an algorithm may
 allow several rounds of delay. The backlog of any program must therefore keep growing. A built-in
 timer never waits for the network, so it also counts the models that find a queue.
 """

@@ -172,7 +172,7 @@ class Messages(list[Message]):
 
 
 class Departures(Protocol):
-    """The service that tells when messages leave their sender, and cancels them."""
+    """The service that reports when messages leave their sender, and cancels them."""
 
     def have_left(self, sent: Sent) -> bool:
         """Return whether no message of *sent* is still at its sender."""

@@ -203,7 +203,7 @@ class Trainer:
 
     def all_gather(self, data: Any, *_: Any, **__: Any) -> Any:
         """Replace the module's method. A single copy evaluates all test samples."""
-        return data if self.world_size == 1 or self.validating else _refuse_gather()
+        return data if self.world_size == 1 or self.validating else _reject_gather()
 
     def log(self, name: str, value: Any, *_: Any, **options: Any) -> None:
         """Replace the module's method."""
@@ -233,7 +233,7 @@ def has_validation_step(module: Any) -> bool:
 def attach_trainer(module: Any, plan: Plan, *, has_step: bool) -> bool:
     """Prepare the Lightning modules in *module*, and return whether a hook has changed it."""
     for part in filter(_base_of, module.modules()):
-        vars(part).update(log=_discard, all_gather=_keep if plan.workers == 1 else _refuse_gather)
+        vars(part).update(log=_discard, all_gather=_keep if plan.workers == 1 else _reject_gather)
     if not has_step or _base_of(module) is None or trainer_of(module):
         return False
     trainer = vars(module)[_ATTRIBUTE] = Trainer(module, plan)
@@ -323,7 +323,7 @@ def _keep(data: Any, *_: Any, **__: Any) -> Any:
     return data
 
 
-def _refuse_gather(*_: Any, **__: Any) -> NoReturn:
+def _reject_gather(*_: Any, **__: Any) -> NoReturn:
     raise DataError(
         "torch: `self.all_gather` would return only the worker's own tensors, because a step "
         'cannot communicate. To compute the loss on the global batch, use one worker with that '

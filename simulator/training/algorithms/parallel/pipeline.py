@@ -176,12 +176,12 @@ class Pipeline(parts.Plan):
     shard. The replicas of a stage all-reduce their gradients as soon as all are ready.
 
     `bubble_share` is the fraction of a step that devices idle with equal stages on free links:
-    (p - 1) / (v m + p - 1) for the built-in schedules with v `virtual_stages`, unless interleaving
-    lacks a micro-batch per device. The summary's `measured.idle_share` also has
-    the waits for slow devices, unequal stages and transfers. A device keeps the activations of a
-    micro-batch until it has computed the gradient of the weights. With `simulate_as`, that model's
-    layers are split into stages, and `data` and `model` are optional. A stage's time is
-    proportional to its FLOP count. For a decoder on a GPU preset, it is that of `parallelism`.
+    (p - 1) / (v m + p - 1) for the built-in schedules with v `virtual_stages`, if v = 1 or m >= p.
+    The summary's `measured.idle_share` also has the waits for slow devices, unequal stages and
+    transfers. A device keeps the activations of a micro-batch until it has computed the gradient of
+    the weights. With `simulate_as`, that model's layers are split into stages, and `data` and
+    `model` are optional. A stage's time is proportional to its FLOP count. For a decoder on a GPU
+    preset, it is that of `parallelism`.
 
     After a crash, training resumes when all devices have recovered. With several replicas, it
     repeats the interrupted step. With a single replica, it restarts from the last `checkpoint`, or

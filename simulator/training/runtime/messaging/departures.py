@@ -30,7 +30,7 @@ class Delivery(NamedTuple):
 
 
 class Compressing(Work):
-    """Stands in a `Sent` for its messages, until they are compressed or canceled."""
+    """A placeholder in a `Sent` for its messages, until they are compressed or canceled."""
 
     __slots__ = ('deliveries',)
 
