@@ -68,6 +68,8 @@ def plan_summary(
         parts = _mean_step(experiment)
         if plan.pipeline > 1:
             summary['bubble_share'] = bubble_share(plan)
+            total = Breakdown(*sum(group.totals for group in groups))
+            details['idle_share'] = float((total.bubble + total.pipeline) / sum(total))
         outside = step_seconds - sum(parts)
         cluster = experiment.cluster
         if cluster.crashable or cluster.checkpointing or groups[0].saw_outage:

@@ -89,4 +89,4 @@ def test_the_table_of_all_metrics_has_the_bubble(tmp_path, scenario):
     bosphorus.run(scenario, out=tmp_path, progress=False)
     table = everything(Study.of(load([tmp_path])))
     [row] = table.rows
-    assert row.cells[table.head.index('pipeline bubble')].text == f'{3 / 11:.3f}'
+    assert row.cells[table.head.index('ideal pipeline bubble')].text == f'{3 / 11:.3f}'

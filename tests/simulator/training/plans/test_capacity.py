@@ -254,3 +254,20 @@ def test_one_machine_has_no_tree_to_select():
     training = {'collective': {'algorithm': {'auto': {'only': 'tree'}}, 'bytes': '1 MB'}}
     with pytest.warns(bosphorus.BosphorusWarning, match='one machine has no tree'):
         summary({'name': 'nccl', 'cluster': cluster, 'training': training})
+
+
+@pytest.mark.parametrize('system', ['plan', 'pipeline'])
+def test_the_ideal_bubble_is_shown_beside_the_measured_idle_time(system):
+    """Eight stages have 16 micro-batches, and one stage may be at half speed."""
+    content = pipeline_of('1f1b', system, 1024)
+    slow = {'cluster': {'stragglers': {'slow_nodes': {'nodes': [3], 'factor': 2}}}}
+    content = {key: value for key, value in content.items() if value is not None}
+    results = bosphorus.run(content | {'variants': {'even': {}, 'slow': slow}}, progress=False)
+    table = everything(study_of(results))
+    column = table.head.index('ideal pipeline bubble')
+    assert table.head[column + 1] == 'measured idle time'
+    even, slowed = ([cell.value.mean for cell in row.cells[column:][:2]] for row in table.rows)
+    assert even == pytest.approx([7 / 23, 7 / 23], abs=0.01)
+    # The slow stage takes 2 x 16 units, and filling and draining take at most 7 more.
+    assert slowed[0] == pytest.approx(7 / 23)
+    assert 1 - 9 * 16 / 8 / 32 < slowed[1] < 1 - 9 * 16 / 8 / 39 + 0.01
