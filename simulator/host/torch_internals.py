@@ -189,6 +189,15 @@ def add_to_each(tensors: list[Tensor], terms: list[Tensor], alpha: float = 1) ->
         tensor.add_(term, alpha=alpha)
 
 
+def copy_to_each(tensors: list[Tensor], sources: list[Tensor]) -> None:
+    """Copy its source into each tensor."""
+    if tensors and (copy_all := _find('torch._foreach_copy_')):
+        copy_all(tensors, sources)
+        return
+    for tensor, source in zip(tensors, sources, strict=True):
+        tensor.copy_(source)
+
+
 def updates_each(function_name: str) -> bool:
     """Return whether a function of PyTorch updates a list of tensors in place."""
     return function_name.startswith('_foreach_') and function_name.endswith('_')

@@ -1,4 +1,7 @@
-"""The PyTorch module behind `resnet20` and `resnet18`. Importing this file imports PyTorch."""
+"""The PyTorch module behind `resnet20` and `resnet18`. Importing this file imports PyTorch.
+
+A layer `has_fixed_operations` if it keeps no state and reads no values, so a CUDA graph may run it.
+"""
 
 from __future__ import annotations
 
@@ -19,6 +22,8 @@ _NORM_LAYERS = {'batch': nn.BatchNorm2d, 'group': partial(nn.GroupNorm, GROUPS)}
 class PaddedShortcut(_Module):  # type: ignore[misc]
     """The shortcut without parameters: every second pixel, between channels of zeros."""
 
+    has_fixed_operations = True
+
     def forward(self, images: Any) -> Any:
         """Halve the height and width, and double the channels."""
         added = images.shape[1] // 2
@@ -27,6 +32,8 @@ class PaddedShortcut(_Module):  # type: ignore[misc]
 
 class BasicBlock(_Module):  # type: ignore[misc]
     """Two 3x3 convolutions and a shortcut. A block that adds channels has stride 2."""
+
+    has_fixed_operations = True
 
     def __init__(self, inputs: int, outputs: int, norm: Callable[[int], Any], *, projects: bool):
         super().__init__()
@@ -52,6 +59,8 @@ class BasicBlock(_Module):  # type: ignore[misc]
 class ChannelsFirst(_Module):  # type: ignore[misc]
     """Converts gray or channels-last images to the layout of a convolution."""
 
+    has_fixed_operations = True
+
     def forward(self, images: Any) -> Any:
         """Return a batch of shape (N, C, H, W)."""
         return images[:, None] if images.ndim == 3 else images.movedim(-1, 1).contiguous()
@@ -59,6 +68,8 @@ class ChannelsFirst(_Module):  # type: ignore[misc]
 
 class GlobalMean(_Module):  # type: ignore[misc]
     """Global average pooling, whose gradient is deterministic on a GPU too."""
+
+    has_fixed_operations = True
 
     def forward(self, images: Any) -> Any:
         """Return the mean of each channel."""

@@ -27,7 +27,7 @@ from bosphorus.simulator.learning.torch_backend.twins.layout import Layout, with
 from bosphorus.simulator.learning.torch_backend.twins.screening import (
     NoTwinError,
     check_environment,
-    original_function,
+    is_default_loss,
     require,
 )
 from bosphorus.simulator.learning.torch_backend.twins.twin import Mask, Twin
@@ -114,12 +114,7 @@ def _check_loss(template: Template, chain: Chain) -> None:
     equivalents = {nn.CrossEntropyLoss: nn.functional.cross_entropy}
     if chain.has_log_softmax:
         equivalents[nn.NLLLoss] = nn.functional.nll_loss
-    if type(loss) in equivalents:
-        original_function(type(loss), 'forward')
-        is_default = loss.weight is None and vars(loss) == vars(type(loss)())
-    else:
-        is_default = loss is None or any(loss is function for function in equivalents.values())
-    require(is_default, 'its loss is not the plain cross-entropy')
+    require(is_default_loss(loss, equivalents), 'its loss is not the plain cross-entropy')
 
 
 def _match_tensors(

@@ -10,11 +10,15 @@ from __future__ import annotations
 import dis
 import re
 import sys
+from collections.abc import Mapping
 from types import BuiltinFunctionType, FunctionType
 from typing import Any
 
 from bosphorus.simulator.host.torch_internals import MODULE_HOOKS, NEWEST_TRIED, global_hooks
-from bosphorus.simulator.learning.torch_backend.preparation.copying import gradient_hooks
+from bosphorus.simulator.learning.torch_backend.preparation.copying import (
+    gradient_hooks,
+    is_stock_layer,
+)
 
 NEWEST_PYTHON = 3, 15
 """The newest version whose bytecode `_INSTRUCTIONS` was checked against."""
@@ -130,6 +134,20 @@ def check_function(function: FunctionType) -> None:
         # Special attributes lead from a constant to any object, and `str.format` can read them.
         is_special = used.startswith('__') or used in ('format', 'format_map')
         require(not is_special, f'{name} uses `{used}`')
+
+
+def is_library_layer(layer: Any) -> bool:
+    """Return whether a layer, apart from its children, runs only PyTorch's code or our own."""
+    is_ours = vars(type(layer)).get('has_fixed_operations', False)  # a subclass must not inherit it
+    return is_ours or is_stock_layer(layer)
+
+
+def is_default_loss(loss: Any, allowed: Mapping[type, Any]) -> bool:
+    """Return whether *loss* is None, or one of the *allowed* classes or functions as it comes."""
+    if type(loss) in allowed:
+        original_function(type(loss), 'forward')
+        return loss.weight is None and vars(loss) == vars(type(loss)())
+    return loss is None or any(loss is function for function in allowed.values())
 
 
 def is_constant(value: Any) -> bool:

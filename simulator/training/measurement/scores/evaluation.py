@@ -111,6 +111,8 @@ class Evaluator(Monitor):
         self._ends_with_all_peers = settings.measured_peers is None
         self._graph = graph
         self._initial = initial
+        if initial.statistics is not None:  # a worker's first step can precede the first test
+            self._learning.model_statistics = self._learning.pool.statistics
         self._attack = attack  # returns what a Byzantine node would send
         self._usage = usage
         owners = [node for node in roster.nodes.values() if node.keeps_model]
@@ -301,7 +303,8 @@ class Evaluator(Monitor):
             )
             return
         pool = learning.pool
-        if self._privacy.is_private:  # the clients' own statistics have no noise
+        # The clients' own statistics have no noise, and may be from a step that is not applied yet.
+        if self._privacy.is_private or all(model is self._initial for model in models):
             learning.model_statistics = pool.statistics
             return
         trained = [number for number in self._honest_workers if number in pool.held_statistics]
@@ -310,7 +313,7 @@ class Evaluator(Monitor):
             lambda: learning.worker_statistics(trained) if trained else pool.statistics,
         )
         are_local = any(worker.personal_model for worker in self._workers)  # as in FedBN
-        if trained and not are_local and any(model is not self._initial for model in models):
+        if trained and not are_local:
             warn(DETACHED_STATISTICS, kind='detached_statistics')
 
     def evaluate(self, center: Floats | None = None) -> Evaluation:

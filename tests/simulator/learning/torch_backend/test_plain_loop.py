@@ -483,3 +483,21 @@ def test_the_loss_of_bfloat16_outputs_is_computed_in_float32(run):
     inputs, targets = samples.tensors
     expected = functional.cross_entropy(module(inputs).double(), targets).item()
     assert total(results, 'test_loss') == pytest.approx(expected, rel=1e-5)
+
+
+@pytest.mark.parametrize('training', ['all_reduce', 'parameter_server', 'gossip'])
+def test_the_initial_score_has_the_initial_running_statistics(run, training):
+    """The first step of a module with state is computed early, to count its FLOPs."""
+
+    class Counts(nn.Sequential):
+        passes = 0
+
+        def forward(self, inputs):
+            self.passes += 1
+            return super().forward(inputs)
+
+    module = Counts(nn.BatchNorm1d(4), nn.Linear(4, 3))
+    samples = TensorDataset(5 + torch.randn(12, 4), torch.arange(12) % 3)
+    expected = on(samples)(deepcopy(module).eval()).item()
+    curves = run(module, samples, training, clients=3).curves()
+    assert curves['test_loss'].iloc[0] == pytest.approx(expected, rel=1e-5)
