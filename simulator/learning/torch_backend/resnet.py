@@ -1,6 +1,6 @@
 """The PyTorch module behind `resnet20` and `resnet18`. Importing this file imports PyTorch.
 
-A layer `has_fixed_operations` if it keeps no state and reads no values, so a CUDA graph may run it.
+A layer `has_fixed_operations` if it keeps no state, and if no value decides what it computes.
 """
 
 from __future__ import annotations

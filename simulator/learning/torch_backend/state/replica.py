@@ -12,6 +12,7 @@ from bosphorus.simulator.host.torch_internals import (
     BUFFERS,
     GRADIENT_HOOKS,
     add_to_each,
+    copy_to_each,
     data_address,
     replace_values,
 )
@@ -75,6 +76,7 @@ class Replica:
             view.copy_(leaf.detach())
             leaf.data, leaf.grad = view, None
         self._statistics = [(*self._slot(name), array) for name, array in statistics.items()]
+        self._sizes = [place.stop - place.start for place, _ in statistics.values()]
 
     def track(self, shared: Collection[int] = (), *, has_state: bool = False) -> None:
         """Take the module's state as the initial one, except the objects with *shared* ids.
@@ -111,9 +113,14 @@ class Replica:
         """Set the running statistics."""
         if self._statistics:
             values = self._device.tensor(np.asarray(statistics, np.float32))
-            for buffers, name, (place, shape) in self._statistics:
-                buffer, part = buffers[name], values[place].view(shape)
-                buffer.detach().copy_(part if buffer.is_floating_point() else part.round())
+            targets, sources = [], []
+            parts = values.split(self._sizes)
+            for (buffers, name, (_, shape)), part in zip(self._statistics, parts, strict=True):
+                targets.append(buffer := buffers[name])
+                source = part if len(shape) == 1 else part.view(shape)
+                sources.append(source if buffer.is_floating_point() else source.round())
+            with self._device.torch.no_grad():
+                copy_to_each(targets, sources)
 
     def set_gradients(self, gradient: Tensor, missing: Collection[int]) -> None:
         """Give the parameters views of a flat *gradient*, except those with *missing* indices."""

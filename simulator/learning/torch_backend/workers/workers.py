@@ -70,6 +70,7 @@ from bosphorus.simulator.learning.torch_backend.workers.copies import (
     fits_budget,
     is_stock,
 )
+from bosphorus.simulator.learning.torch_backend.workers.fixed_operations import has_fixed_operations
 from bosphorus.simulator.learning.torch_backend.workers.invariants import Invariants
 from bosphorus.simulator.learning.torch_backend.workers.training import TrainingLoop
 
@@ -110,10 +111,15 @@ class Workers:
         self._device = device = target.device
         inputs, module = template.inputs, template.module
         self._loop = TrainingLoop(device, inputs, template.objective(), behavior, target.optional)
-        self.copies = Copies(self._new_copy, target, mixes_devices=not inputs.data.is_builtin)
-        is_plain = has_twin or (inputs.step is None and template.is_copyable and is_stock(module))
+        # Watching a module for state and for other devices doubles the host's time of a GPU's step.
+        self._is_fixed = device.is_gpu and has_fixed_operations(template, behavior)
+        mixes_devices = not (inputs.data.is_builtin or self._is_fixed)
+        self.copies = Copies(self._new_copy, target, mixes_devices=mixes_devices)
+        is_stock_module = inputs.step is None and template.is_copyable and is_stock(module)
+        is_proven = has_twin or self._is_fixed
+        is_plain = is_proven or is_stock_module
         self.has_state = self._always_has_state = not (is_plain or inputs.data.is_builtin)
-        self._is_custom = self.has_state or (has_twin and not is_stock(module))
+        self._is_custom = self.has_state or (is_proven and not is_stock(module))
         self.is_copyable = template.is_copyable
         self.rounds_up = standard_step.rounds_up(behavior)
         self.concurrent = template.is_copyable and not (behavior.has_hidden_state or device.is_gpu)
@@ -125,7 +131,7 @@ class Workers:
         hooks = self._trainer.hooks if self._trainer else set()
         self.step_hooks = sorted(hooks.intersection(STEP_HOOKS))
         has_hooks = bool(hooks - {'training_step', 'validation_step'})
-        self._loop.seeds_steps = has_hooks or not self.concurrent
+        self._loop.seeds_steps = has_hooks or not (self.concurrent or self._is_fixed)
         self._has_own_copies = template.is_copyable and fits_budget(module, target)
         self._updates: Sequence[TorchUpdate] = ()
         self._start: tuple[Floats, Floats] | None = None
@@ -158,7 +164,8 @@ class Workers:
         self._generators = None
         for counter in self.counters:
             counter.clear()
-        self._loop.before_step = None if self.concurrent else self._invariants.before_step
+        is_checked_in_steps = not self.concurrent and (self.has_state or not self._is_fixed)
+        self._loop.before_step = self._invariants.before_step if is_checked_in_steps else None
 
     def _optimizers_change_gradients(self) -> bool:
         """Return whether creating them sets a mode, a hook or a flag that only this loop sees."""

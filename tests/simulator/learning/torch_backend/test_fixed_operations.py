@@ -1,0 +1,110 @@
+"""A GPU does not watch a module with fixed operations. These tests need `--device=standin`."""
+
+import warnings
+from copy import deepcopy
+
+import numpy as np
+import pytest
+
+import bosphorus
+from bosphorus.simulator.learning.torch_backend.workers import workers
+from tests.simulator.resume.conftest import assert_same_results, digits
+
+torch = pytest.importorskip('torch', reason='for `make test-torch`')
+pytestmark = [pytest.mark.torch, pytest.mark.usefixtures('gpu')]
+nn, functional = torch.nn, torch.nn.functional
+
+
+class Net(nn.Module):
+    """It has running statistics, samples in training, and calls functions and methods."""
+
+    def __init__(self):
+        super().__init__()
+        self.features = nn.Sequential(nn.Conv2d(1, 4, 3), nn.BatchNorm2d(4), nn.Dropout(0.3))
+        self.head = nn.Linear(36, 10)
+
+    def forward(self, images):
+        hidden = functional.max_pool2d(self.features(images.view(-1, 1, 8, 8)).relu(), 2)
+        return self.change(self.head(hidden.reshape(hidden.size(0), -1)))
+
+    def change(self, outputs):
+        return outputs
+
+
+class ReadsRound(Net):
+    def change(self, outputs):
+        return functional.leaky_relu(outputs, 1 / bosphorus.current_round())
+
+
+class Counts(Net):
+    passes = 0
+
+    def change(self, outputs):
+        self.passes += self.training
+        return functional.leaky_relu(outputs, 1 / (1 + self.passes))
+
+
+class Branches(Net):
+    def change(self, outputs):
+        return outputs.tanh() if outputs.mean() > 0 else outputs
+
+
+class Samples(Net):
+    def change(self, outputs):
+        return functional.leaky_relu(outputs, np.random.rand())
+
+
+def hooked():
+    module = Net()
+    module.head.register_forward_hook(lambda _, __, outputs: outputs / bosphorus.current_round())
+    return module
+
+
+@pytest.fixture
+def run(tmp_path_factory, monkeypatch):
+    """Return the folder of a run, and whether its module was proven to have fixed operations."""
+    prove = workers.has_fixed_operations
+
+    def run(module, training='fedavg', *, may_prove=True, **learning):
+        proofs = []
+
+        def recorded(*arguments):
+            proofs.append(may_prove and prove(*arguments))
+            return proofs[-1]
+
+        content = digits(training, 3, learning={'model': deepcopy(module), **learning})
+        with monkeypatch.context() as patch, warnings.catch_warnings(action='ignore'):
+            patch.setattr(workers, 'has_fixed_operations', recorded)
+            out = tmp_path_factory.mktemp('runs')
+            return bosphorus.run(content, out=out, progress=False).folders[0], any(proofs)
+
+    return run
+
+
+TRAININGS = {
+    'gradients': ('ddp', {}),
+    'local steps': ({'fedavg': {'local_steps': 3}}, {'optimizer': {'adam': {'lr': 0.01}}}),
+    'short last batch': ({'fedavg': {'local_epochs': 1}}, {'batch_size': 100}),
+    'asynchronous': ({'parameter_server': {'sync': 'asp'}}, {}),
+    'regularized': ('gossip', {'regularization': {'l2': 0.01, 'max_grad_norm': 0.5}}),
+}
+
+
+@pytest.mark.parametrize('name', TRAININGS)
+def test_a_proven_module_has_the_results_of_a_watched_one(run, name):
+    module, (training, learning) = Net(), TRAININGS[name]
+    found, is_proven = run(module, training, **learning)
+    assert is_proven
+    assert_same_results(found, run(module, training, may_prove=False, **learning)[0])
+
+
+@pytest.mark.parametrize('build', [ReadsRound, Counts, Branches, Samples, hooked])
+def test_a_module_that_may_change_its_operations_is_not_proven(run, build):
+    assert not run(build(), 'ddp')[1]
+
+
+def test_a_loss_of_the_user_is_not_proven(run):
+    def loss(outputs, targets):
+        return functional.cross_entropy(outputs, targets) / bosphorus.current_round()
+
+    assert not run((Net(), loss), 'ddp')[1]
