@@ -216,6 +216,7 @@ class Workers:
                 )
 
     @reproducible_torch()
+    @_gpu_task
     def has_other_cost(self, state: ModuleState | None, round_: int) -> bool:
         """Return whether a step from *state* in a round has other FLOPs than the initial one."""
         template = self._template
