@@ -54,7 +54,7 @@ def mark(artist: A, *, variant: int | None = None, tip: str = '', kind: str = ''
 def trace(artist: A, *, variant: int, name: str, at: Sequence[str] = ()) -> A:
     """Enable tooltips for the points on a variant's plotted line.
 
-    *at* optionally gives a label for each x position.
+    *at* optionally gives a label for each x position. A point with an empty one has no tooltip.
     """
     return _attach(artist, _without_none(v=variant, name=name, at=list(at) or None))
 
@@ -103,6 +103,8 @@ def _attach(artist: A, content: dict[str, Any]) -> A:
 def _points(line: Any, content: dict[str, Any]) -> dict[str, Any]:
     x, y = (np.asarray(values, dtype=float) for values in line.get_data())
     chosen = np.flatnonzero(np.isfinite(x) & np.isfinite(y) & (x <= max(line.axes.get_xlim())))
+    if 'at' in content:
+        chosen = chosen[[bool(content['at'][k]) for k in chosen]]
     if len(chosen) > _MAX_TOOLTIPS:
         chosen = chosen[
             np.unique(np.linspace(0, len(chosen) - 1, _MAX_TOOLTIPS).round().astype(int))

@@ -2,8 +2,11 @@
 
 from __future__ import annotations
 
-from collections.abc import Mapping, Sequence
+from collections.abc import Callable, Mapping, Sequence
+from functools import partial
+from itertools import pairwise
 from statistics import median_low
+from typing import Any
 
 import numpy as np
 import pandas as pd
@@ -29,6 +32,7 @@ from bosphorus.analysis.figures.style import (
     spans_decades,
 )
 from bosphorus.analysis.ranking.budget import is_cost, is_final_value
+from bosphorus.analysis.ranking.interpolation import interpolate, plotted_mean
 from bosphorus.analysis.ranking.measures import Criterion
 from bosphorus.analysis.ranking.ranges import expected_range
 from bosphorus.analysis.ranking.verdict import Crossing, select_crossovers
@@ -36,6 +40,7 @@ from bosphorus.analysis.wording import grammar
 from bosphorus.analysis.wording.text import Kind, quantity, wrap_label
 
 _BAND_ALPHA = 0.14
+_STEPS = 32  # straight pieces of an interpolated line between two swept values
 _TICKS = 8  # maximum number of individually labeled values on an axis
 _CHARACTER_WIDTH = 0.1  # width of a character on an axis, in inches
 _BEHIND = ACTIVITY_COLOURS['aggregate']
@@ -112,27 +117,31 @@ def along(ax: Axes, design: Design, criterion: Criterion, shared: Sequence[Group
 
     Vertical lines mark the points at which one variant overtakes another, and shading marks a range
     in which the lead changes. Where runs diverged or missed the target, a cross outside the plot
-    replaces the mean. An arrow replaces a loss that would flatten all other lines.
+    replaces the mean. An arrow replaces a loss that would flatten all other lines. If a crossing is
+    marked, the lines follow the interpolation that estimated it, so that they cross at the mark.
 
     The vertical axis also covers the *shared* groups, which are those of neighboring panels.
     """
-    drawn = [mean for g in shared if not np.isnan(mean := _plotted_mean(g, criterion))]
+    drawn = [mean for g in shared if not np.isnan(mean := plotted_mean(criterion, g))]
     for g in shared:
         covered = [*plotted_values(g, criterion).values(), *(expected_range(criterion, g) or ())]
         ax.update_datalim([(0.0, value) for value in covered], updatex=False)
     outliers = off_scale(design, criterion)
     names = {c.value: c.label for c in design.conditions}
+    located = [c for c in select_crossovers(criterion, design) if not np.isnan(c.at)]
+    join = partial(_join_points, criterion, design, _STEPS if located else 1)
     for variant, name in enumerate(design.variants):
         colour, dash, marker = look(variant)
         if not (line := design.along(variant)):
             continue
-        means = [np.nan if g in outliers else _plotted_mean(g, criterion) for _, g in line]
+        means = [np.nan if g in outliers else plotted_mean(criterion, g) for _, g in line]
         places = [x for x, _ in line]
-        [drawing] = ax.plot(
-            places, means, color=colour, linestyle=dash, marker=marker, label=literal(name)
-        )
-        trace(drawing, variant=variant, name=name, at=[names[x] for x in places])
-        _shade_range(ax, criterion, line, variant)
+        xs, ys = join(places, means)
+        labels = [names[x] if x in places else '' for x in xs]
+        [drawing] = ax.plot(xs, ys, color=colour, linestyle=dash, label=literal(name))
+        drawing.set(marker=marker, markevery=[x in places for x in xs])
+        trace(drawing, variant=variant, name=name, at=labels)
+        _shade_range(ax, criterion, line, variant, join)
         for x, g in line:
             values = [] if g in outliers else [*plotted_values(g, criterion).values()]
             if values and (min(values) < max(values) or len(values) < len(g.runs)):
@@ -154,10 +163,20 @@ def along(ax: Axes, design: Design, criterion: Criterion, shared: Sequence[Group
     measure(ax, 'y', criterion.measure.kind, criterion.names.axis_label, log=log)
     _mark_off_scale(ax, design, criterion, outliers)
     _mark_failures(ax, design, criterion)
-    located = [c for c in select_crossovers(criterion, design) if not np.isnan(c.at)]
     for crossing in (*located, *lead_changes(design, criterion)):
         _mark_crossing(ax, design, crossing)
     return ax
+
+
+def _join_points(
+    criterion: Criterion, design: Design, steps: int, places: Sequence[float], values: ArrayLike
+) -> tuple[NDArray[np.float64], NDArray[np.float64]]:
+    """Return the corners of a line through *values*, with *steps* pieces between two *places*."""
+    if len(places) == 1:
+        return np.array(places), np.array(values)
+    space: Any = np.geomspace if places[0] > 0 else np.linspace
+    at = np.unique([space(low, high, steps + 1) for low, high in pairwise(places)])
+    return at, interpolate(criterion, design, places, values, at)
 
 
 def _set_linear_limits(ax: Axes, criterion: Criterion, means: Sequence[float]) -> None:
@@ -171,14 +190,19 @@ def _set_linear_limits(ax: Axes, criterion: Criterion, means: Sequence[float]) -
 
 
 def _shade_range(
-    ax: Axes, criterion: Criterion, line: Sequence[tuple[float, Group]], variant: int
+    ax: Axes,
+    criterion: Criterion,
+    line: Sequence[tuple[float, Group]],
+    variant: int,
+    join: Callable[..., tuple[NDArray[np.float64], NDArray[np.float64]]],
 ) -> None:
     """Shade the range in which real runs are expected along the *line* of a variant."""
     ranges = {g: expected_range(criterion, g) for _, g in line}
     if not any(ranges.values()):
         return
-    low, high = np.array([ranges[g] or [_plotted_mean(g, criterion)] * 2 for _, g in line]).T
-    places, colour = [x for x, _ in line], look(variant).colour
+    ends = np.array([ranges[g] or [plotted_mean(criterion, g)] * 2 for _, g in line]).T
+    (places, low), (_, high) = (join([x for x, _ in line], values) for values in ends)
+    colour = look(variant).colour
     band = ax.fill_between(places, low, high, color=colour, alpha=_BAND_ALPHA, linewidth=0)
     mark(band, variant=variant)
 
@@ -201,16 +225,12 @@ def lead_changes(design: Design, criterion: Criterion) -> list[Crossing]:
 
 def off_scale(design: Design, criterion: Criterion) -> list[Group]:
     """Return the groups whose final loss is finite, but orders of magnitude above the others."""
-    means = {g: mean for g in design.groups if np.isfinite(mean := _plotted_mean(g, criterion))}
+    means = {g: mean for g in design.groups if np.isfinite(mean := plotted_mean(criterion, g))}
     if criterion.by not in _LOSSES or not means:
         return []
     # losses near 0 are decades apart without any of them having exploded
     typical = max(1.0, median_low(means.values()))
     return [g for g, mean in means.items() if mean > _OFF_SCALE * typical]
-
-
-def _plotted_mean(g: Group, criterion: Criterion) -> float:
-    return np.nan if any(map(criterion.failed, g.runs)) else criterion.mean(g)
 
 
 def _mark_off_scale(
