@@ -2,38 +2,65 @@
 
 from __future__ import annotations
 
-from typing import Final
+from collections.abc import Iterator
+from typing import Final, NamedTuple
 
 from matplotlib.axes import Axes
 
-from bosphorus.analysis.figures.style import ACTIVITY_COLOURS
+from bosphorus.analysis.figures.style import PASS_COLOURS, label_color
 from bosphorus.analysis.metrics.passes import labeled_passes
 from bosphorus.analysis.reading.load import Run
 
-CAPTION: Final = (
-    'F and B are the forward and backward passes of a micro-batch; I and W are the halves of B, '
-    'for the input and the weights.'
-)
+KINDS: Final = {
+    'F': ('forward pass', PASS_COLOURS['forward']),
+    'B': ('backward pass', PASS_COLOURS['backward']),
+    'I': ('backward pass for the input', PASS_COLOURS['backward-input']),
+    'W': ('backward pass for the weights', PASS_COLOURS['backward-weight']),
+}
+"""The name and color of each kind of pass, by its letter."""
 
-_COLORS: Final = {'F': ACTIVITY_COLOURS['compute'], 'B': '#17486b', 'I': '#17486b', 'W': '#4d6f8c'}
-_FONT_SIZE: Final = 6.5
-_DIGIT_WIDTH: Final = 0.62 * _FONT_SIZE  # in points
+LANE_HEIGHT: Final = 28.0
+"""Height in points of a lane whose boxes have room for a label of two lines."""
+
+_FONT_SIZE: Final = 9.0
+_DIGIT_WIDTH: Final = 0.64 * _FONT_SIZE  # in points
+_LETTER_WIDTHS: Final = {'F': 5.3, 'B': 6.3, 'I': 2.8, 'W': 9.0}
 _NARROWEST: Final = 1.5  # in points; narrower passes would be hidden by their outlines
+_LANE_NAMES: Final = 0.1  # fraction of the width that the axes may still lose to their labels
+
+
+class Box(NamedTuple):
+    """The visible part of a pass, with times in seconds. Its `text` is '' if no label fits."""
+
+    lane: int
+    kind: str
+    start: float
+    end: float
+    text: str
+
+
+def pass_boxes(
+    run: Run, shown: list[int], since: float, until: float, width: float
+) -> Iterator[Box]:
+    """Yield the passes on the *shown* devices that are visible in a chart of *width* points."""
+    points_per_second = (1 - _LANE_NAMES) * width / (until - since)
+    passes = labeled_passes(run, shown, round(since * 1e9), round(until * 1e9))
+    for device, label, start_ns, end_ns in passes:
+        start, end = max(start_ns / 1e9, since), min(end_ns / 1e9, until)
+        room = (end - start) * points_per_second
+        kind, micro_batch = label[0], label[1:]
+        parts = _LETTER_WIDTHS[kind], _DIGIT_WIDTH * len(micro_batch)
+        forms = {label: sum(parts) + 2, f'{kind}\n{micro_batch}': max(parts), '': _NARROWEST}
+        if fitting := [text for text, needed in forms.items() if needed <= room]:
+            yield Box(shown.index(device), kind, start, end, fitting[0])
 
 
 def draw_passes(ax: Axes, run: Run, shown: list[int], since: float, until: float) -> None:
     """Draw each pass on the *shown* devices as a box, with a label if that fits."""
-    points_per_second = 72 * ax.bbox.width / ax.figure.dpi / (until - since)
-    passes = labeled_passes(run, shown, round(since * 1e9), round(until * 1e9))
-    for device, label, start_ns, end_ns in passes:
-        lane, start, end = shown.index(device), start_ns / 1e9, end_ns / 1e9
-        width = (min(end, until) - max(start, since)) * points_per_second
-        if width < _NARROWEST:
-            continue
-        kind, micro_batch = label[0], label[1:]
-        ax.barh(lane, end - start, 0.72, start, color=_COLORS[kind], ec='white', lw=0.4, zorder=2.5)
-        if width >= _DIGIT_WIDTH * len(micro_batch):
-            text = label if width >= _DIGIT_WIDTH * (len(label) + 0.5) else f'{kind}\n{micro_batch}'
-            middle = (max(start, since) + min(end, until)) / 2
-            style = {'color': '#ffffff', 'fontsize': _FONT_SIZE, 'linespacing': 0.9}
-            ax.text(middle, lane, text, style, ha='center', va='center', zorder=4)
+    width = 72 * ax.bbox.width / ax.figure.dpi
+    for lane, kind, start, end, text in pass_boxes(run, shown, since, until, width):
+        color = KINDS[kind][1]
+        ax.barh(lane, end - start, 0.8, start, color=color, ec='white', lw=0.4, zorder=3.5)
+        if text:
+            style = {'color': label_color(color), 'fontsize': _FONT_SIZE, 'linespacing': 1.0}
+            ax.text((start + end) / 2, lane, text, style, ha='center', va='center', zorder=4)

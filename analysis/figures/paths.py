@@ -15,8 +15,8 @@ from bosphorus.analysis.figures.marks import mark
 from bosphorus.analysis.figures.network import busiest
 from bosphorus.analysis.figures.style import (
     ACTIVITY_COLOURS,
-    INK,
     beside,
+    label_color,
     measure,
     name_rows,
 )
@@ -29,9 +29,6 @@ CALL_PARTS: Final = {'transfer': 'fullest link transmits', 'wait': 'latency and 
 """The parts of a collective call, by the activity whose color they have."""
 
 _ROOM_FOR_LABELS = 1.25  # length of the axis, relative to the longest bar
-_ON_COLOUR = {'wait': INK, 'other': INK} | dict.fromkeys(
-    ['transfer', 'reduce', 'latency'], '#101114'
-)
 
 
 def cause_bars(ax: Axes, splits: Sequence[Split], *, to_target: bool) -> Axes:
@@ -84,7 +81,7 @@ def stacked_bars(
             mark(bar, variant=g.index, tip=f'{g.label}: {share(part)} {names[activity]}')
             if width > 0.12 * end:
                 style: Any = {'ha': 'center', 'va': 'center', 'fontsize': 9}
-                colour = _ON_COLOUR.get(activity, '#ffffff')
+                colour = label_color(ACTIVITY_COLOURS[activity])
                 text = ax.text(left + width / 2, row, share(part), color=colour, **style)
                 mark(text, variant=g.index)
             left += width

@@ -26,6 +26,7 @@ from bosphorus.analysis.figures.style import (
     INK,
     MUTED,
     PAPER,
+    PASS_COLOURS,
     RULE,
     USE_COLOURS,
     VARIANT_COLOURS,
@@ -38,7 +39,7 @@ VARIABLES: Final[Mapping[str, str]] = {
     RULE: '--rule',
     PAPER: '--paper',
     **{colour: f'--variant-{index}' for index, colour in enumerate(VARIANT_COLOURS)},
-    **{colour: f'--{name}' for name, colour in ACTIVITY_COLOURS.items()},
+    **{colour: f'--{name}' for name, colour in (ACTIVITY_COLOURS | PASS_COLOURS).items()},
     **{colour: f'--use-{index}' for index, colour in enumerate(USE_COLOURS)},
 }
 """The CSS variable for each color, so that figures follow the page's light or dark mode."""
@@ -122,10 +123,11 @@ def _prefix_ids(text: str, key: str) -> str:
 
 
 def alone(picture: Markup) -> str:
-    """Convert an inline `<svg>` element to a standalone SVG file in the light color scheme."""
+    """Convert an inline `<svg>` element to a standalone SVG file with a white background."""
     colours = {variable: colour for colour, variable in VARIABLES.items()}
-    text = re.sub(r'var\((--[a-z0-9-]+)\)', lambda m: colours.get(m[1], 'sans-serif'), picture)
+    text = re.sub(r'var\((--[\w-]+)\)', lambda m: colours.get(m[1], 'sans-serif'), picture)
     text = re.sub(r' data-[a-z]+="[^"]*"', '', text)
+    text = text.replace('>', '><rect width="100%" height="100%" fill="#ffffff"/>', 1)
     return text.replace('<svg ', '<svg xmlns="http://www.w3.org/2000/svg" ', 1)
 
 

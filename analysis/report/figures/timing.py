@@ -13,7 +13,13 @@ from typing import Final
 import numpy as np
 
 from bosphorus.analysis.arrangement.groups import Group
-from bosphorus.analysis.figures.activity import TRANSFERS, gantt, gantt_height, timeline_messages
+from bosphorus.analysis.figures.activity import (
+    TRANSFERS,
+    gantt,
+    gantt_height,
+    gantt_width,
+    timeline_messages,
+)
 from bosphorus.analysis.figures.durations import round_block, round_tail, round_times
 from bosphorus.analysis.figures.staleness import staleness_block, worker_staleness
 from bosphorus.analysis.metrics import hosts, simulated_seconds
@@ -22,8 +28,8 @@ from bosphorus.analysis.metrics.node_names import given_names
 from bosphorus.analysis.metrics.rounds import longest_round, round_seconds
 from bosphorus.analysis.metrics.spread import staleness_by_worker
 from bosphorus.analysis.reading.load import Run
-from bosphorus.analysis.report.figures.panels import FULL, HALF, Figure, Mark, Panel, sample
-from bosphorus.analysis.report.figures.scales import FIRST_ROUNDS, activity_legend
+from bosphorus.analysis.report.figures.panels import FULL, Figure, Mark, Panel, sample
+from bosphorus.analysis.report.figures.scales import FIRST_ROUNDS, gantt_scale
 from bosphorus.analysis.report.figures.traced import first_seeds, join_sentences, with_network
 from bosphorus.analysis.report.study import Study
 from bosphorus.analysis.wording.text import quantity
@@ -98,6 +104,7 @@ def longest_figure(study: Study, *, is_requested: bool) -> Figure | None:
     if not groups:
         return None
     panels, windows = [], {}
+    width = gantt_width(group.first for group in groups)
     for group in groups:
         run, stall = group.first, longest_round(group.first)
         # what held up a round, such as a crash, often began in the one before
@@ -110,12 +117,13 @@ def longest_figure(study: Study, *, is_requested: bool) -> Figure | None:
         if (messages := len(timeline_messages(run, until, since))) > TRANSFERS:
             title += f'; {TRANSFERS} of {messages:,} messages drawn'
         draw = partial(gantt, run=run, since=since, until=until)
-        size = HALF[0], gantt_height(run)
+        size = width, gantt_height(run)
         panels.append(Panel(f'longest-round-{group.index}', draw, size, title, '', group.index))
     marks = 'Vertical lines mark the ends of rounds, and thin lines are messages. Blank: idle.'
-    caption = join_sentences(marks, study.which_seed, study.under_which)
+    scale = gantt_scale(windows)
+    caption = join_sentences(marks, scale.caption, study.which_seed, study.under_which)
     title = 'Timeline of the longest round'
-    return Figure('longest-round', title, caption, panels, activity_legend(windows))
+    return Figure('longest-round', title, caption, panels, scale.legend)
 
 
 def staleness_figure(study: Study, *, is_requested: bool) -> Figure | None:

@@ -249,12 +249,13 @@ def _legend(pdf: FPDF, figure: Figure) -> None:
 
 
 def _panel_rows(figure: Figure) -> list[Sequence[Panel]]:
-    """Arrange a figure's panels in rows of two.
+    """Arrange a figure's panels in rows of two, or of one if they are wide.
 
     If the panels differ only in their x axis, only the first is kept.
     """
     panels = figure.panels[:1] if figure.panels[0].axis else figure.panels
-    return [panels[start : start + 2] for start in range(0, len(panels), 2)]
+    count = 1 if figure.is_wide else 2
+    return [panels[start : start + count] for start in range(0, len(panels), count)]
 
 
 def _scale(pdf: FPDF, panels: Sequence[Panel]) -> float:
