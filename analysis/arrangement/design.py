@@ -58,15 +58,12 @@ class Condition:
     axis. `parts` describes the value of each varied key, such as
     `('2 Byzantine nodes', 'gamma 0.5')`. `phrase` replaces `label` inside a sentence, if it is set,
     and `phrases` replace the parts.
-    `csv_name` and `csv_parts` are the label and the joined parts as CSV files spell them.
     """
 
     label: str
     value: float = float('nan')
     parts: tuple[str, ...] = ()
     phrase: str = ''
-    csv_name: str = ''
-    csv_parts: str = ''
     phrases: tuple[str, ...] = ()
 
 
@@ -445,12 +442,7 @@ def _describe_conditions(
     for index, (label, parts) in enumerate(zip(columns.names, columns.parts, strict=True)):
         phrases = tuple(level.phrase for level in levels[index])
         phrase = join_items([*filter(None, phrases)]) if columns.parts.count(parts) == 1 else ''
-        name = columns.csv_names[index]
-        conditions.append(
-            Condition(
-                label, parts=parts, phrase=phrase, csv_name=name, csv_parts=name, phrases=phrases
-            )
-        )
+        conditions.append(Condition(label, parts=parts, phrase=phrase, phrases=phrases))
     return tuple(conditions)
 
 
@@ -483,10 +475,8 @@ def _with_numeric_axis(
     return replace(
         design,
         conditions=tuple(
-            Condition(
-                label, values[c], columns.parts[c], csv_name=text, csv_parts=columns.csv_names[c]
-            )
-            for label, text, c in zip(round_numbers(texts), texts, order, strict=True)
+            Condition(label, values[c], columns.parts[c])
+            for c, label in enumerate(round_numbers(texts))
         ),
         axis=noun or short_key(key),
         axis_is_key=not noun,

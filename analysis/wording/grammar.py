@@ -67,8 +67,5 @@ def heading(design: Design, condition: int) -> str:
 
 
 def csv_names(design: Design) -> dict[str, str]:
-    """Return the name in CSV files of each variant and of each condition's `heading`."""
-    conditions = enumerate(design.conditions)
-    headings = {heading(design, k): c.csv_name or c.label for k, c in conditions}
-    variants = zip(design.variants, design.csv_variants or design.variants, strict=True)
-    return headings | dict(variants)
+    """Return the name of each variant in CSV files."""
+    return dict(zip(design.variants, design.csv_variants or design.variants, strict=True))
