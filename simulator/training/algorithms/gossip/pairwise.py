@@ -125,7 +125,7 @@ def passive(node: Node) -> Steps:
         elif offer.priority > pending.priority:
             pending.queued.append(offer)
         else:
-            node.reply(offer, model=None)
+            node.reply(offer, 'rejection', model=None)
 
 
 def average(node: Node, offer: Any) -> None:
