@@ -43,6 +43,7 @@ _UNITS: Final = {
     'bytes': 'B',
     'client_seconds': 's',
 }
+_SYMBOLS: Final = 'osDPX^v'  # Matplotlib's markers, in the order in which Plotly numbers them
 
 
 class _Arrays:
@@ -185,7 +186,7 @@ def _selector(
     }
 
 
-def _line_style(index: int) -> dict[str, str]:
-    color, dash, _ = look(index)
+def _line_style(index: int) -> dict[str, str | int]:
+    color, dash, marker = look(index)
     pattern = ','.join(f'{2 * part}px' for part in dash[1]) if isinstance(dash, tuple) else 'solid'
-    return {'color': VARIABLES[color], 'dash': pattern}
+    return {'color': VARIABLES[color], 'dash': pattern, 'symbol': _SYMBOLS.index(marker)}

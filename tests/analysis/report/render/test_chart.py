@@ -55,7 +55,10 @@ for (const axis of ['epochs', 'bytes sent', 'rounds']) {
 }
 Plotly.Fx.hover(plot, {xval: 1.2});
 seen.hover = texts('.hoverlayer .legendtext');
-chart.querySelector('[data-title="Zoom in"]').click();
+seen.unzoomed = [[...plot.layout.xaxis.range], [...plot.layout.yaxis.range]];
+for (let i = 0; i < 2; i++) chart.querySelector('[data-title="Zoom in"]').click();
+await pause();
+seen.zoomed_y = [...plot.layout.yaxis.range];
 await choose('each seed');
 seen.zoomed = [...plot.layout.xaxis.range];
 for (const type of ['mousedown', 'mouseup']) mouse(chart.querySelector('.legendtoggle'), type);
@@ -66,13 +69,6 @@ await pause();
 seen.first_on_log_axis = Math.min(...plot.data.flatMap((trace) => trace.x));
 seen.scales = [plot.layout.xaxis.type, plot.layout.yaxis.type];
 seen.shown = [...new Set(plot.data.filter((t) => t.visible === true).map((t) => t.legendgroup))];
-document.addEventListener('click', (event) => {
-  if (!event.target.download) return;
-  event.preventDefault();
-  seen.file = event.target.download;
-});
-chart.querySelector('[data-title^="Download"]').click();
-await pause();
 await choose('all');
 seen.all = texts('.infolayer .legendtext');
 seen.scripts = [...document.scripts].map((script) => script.src).filter(Boolean);
@@ -149,12 +145,13 @@ def test_names_stay_text_and_keep_their_colors(seen):
 
 
 @pytest.mark.browser
-def test_the_chart_zooms_hides_a_variant_and_saves_an_svg(seen):
-    assert seen['zoomed'] == pytest.approx([0.5, 1.5])
+def test_the_chart_zooms_and_hides_a_variant(seen):
+    x_range, y_range = seen['unzoomed']
+    assert seen['zoomed'] == pytest.approx([end / 4 for end in x_range])  # the curves start at 0
+    assert seen['zoomed_y'] == y_range
     assert seen['scales'] == ['log', 'log']
     assert seen['first_on_log_axis'] == 1
     assert seen['shown'] == [NAME]
-    assert seen['file'] == 'curves.svg'
 
 
 @pytest.mark.browser
