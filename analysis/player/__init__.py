@@ -8,6 +8,7 @@ from __future__ import annotations
 
 import json
 from collections.abc import Sequence
+from dataclasses import replace
 from pathlib import Path
 from typing import Any, Final
 
@@ -18,12 +19,13 @@ from bosphorus.analysis.files import HTML_MARK
 from bosphorus.analysis.player.scene import can_be_watched, end_of, scene, tempo
 from bosphorus.analysis.report.render.template import script, template
 from bosphorus.analysis.report.study import Study
+from bosphorus.analysis.wording import grammar
 from bosphorus.analysis.wording.text import quantity
 from bosphorus.simulator.diagnostics.errors import RunFolderError
 from bosphorus.simulator.host.atomic import prepare_output, replacing
 from bosphorus.simulator.results.traces import SWITCH_SUM
 
-__all__ = ['STAGES', 'can_be_watched', 'choose', 'write']
+__all__ = ['STAGES', 'can_be_watched', 'choose', 'with_condition', 'write']
 
 STAGES: Final = 4
 """Maximum number of runs on one page."""
@@ -31,14 +33,23 @@ STAGES: Final = 4
 _ROWS: Final = 6000  # maximum number of messages, and of activities, on one page
 
 
-def choose(study: Study, groups: Sequence[Group]) -> tuple[list[Group], list[Group]]:
-    """Split the variants of one condition into those to play and the others.
+def choose(study: Study, condition: int) -> tuple[list[Group], list[Group]]:
+    """Split the variants under a condition into those to play and the others.
 
-    The best variant is played if it can be drawn.
+    The best variant is played if it can be drawn. The labels of those played name the condition.
     """
+    groups = study.named(study.design.under(condition))
     drawable = [group for group in groups if can_be_watched(group.first)]
     shown = study.with_best(drawable[:STAGES], drawable)
-    return shown, [group for group in groups if group not in shown]
+    left_out = [group for group in groups if group not in shown]
+    # Without a variant's name, the label already consists of the varied values.
+    where = grammar.where(study.design, condition) if any(study.design.variants) else ''
+    return with_condition(shown, where), left_out
+
+
+def with_condition(groups: Sequence[Group], condition: str) -> list[Group]:
+    """Add the *condition* under which all *groups* ran to their labels, which title the panels."""
+    return [replace(g, label=f'{g.label} ({condition})') if condition else g for g in groups]
 
 
 def write(

@@ -131,7 +131,7 @@ def _canvas(scenes: Sequence[Mapping[str, Any]]) -> tuple[Figure, list[_Stage]]:
         box = np.array([column * width, top - drawn, width, drawn]) / np.tile(size, 2)
         ax = figure.add_axes(tuple(box), xlim=(0, SIZE[0]), ylim=(low, high))
         ax.set_axis_off()
-        ax.set_title(shown['name'] if len(scenes) > 1 else '', x=0.03, pad=2, fontsize=13)
+        ax.set_title(shown['name'], x=0.03, pad=2, fontsize=13)
         stages.append(_Stage(ax, shown, kinds, largest))
     figure.legend(handles=legend, loc='lower center', ncols=_ENTRIES[columns], handletextpad=0.1)
     return figure, stages
@@ -308,7 +308,9 @@ class _Stage:
         for metric, name in _METRIC_LABELS.items():
             times, values = self.shown['figures'].get(metric, ([], []))
             if recorded := np.searchsorted(times, now, 'right'):
-                parts.append(f'{name} {quantity(values[recorded - 1], kind_of(metric))}')
+                value = values[recorded - 1]
+                text = 'not finite' if value is None else quantity(value, kind_of(metric))
+                parts.append(f'{name} {text}')
         sent = (
             self.bytes[np.searchsorted(self.sent, now, 'right') - 1] if now >= self.sent[0] else 0
         )

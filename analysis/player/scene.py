@@ -385,7 +385,7 @@ def _later_paths(run: Run, until: int) -> dict[str, list[tuple[int, list[int]]]]
     return paths
 
 
-def _status_series(run: Run, until: int) -> dict[str, list[list[float]]]:
+def _status_series(run: Run, until: int) -> dict[str, list[list[Any]]]:
     """Return the time series of loss, accuracy and consensus distance for the status line."""
     records = curve(run)
     records = records[records['seconds'] * 1e9 <= until + 1]
@@ -393,7 +393,7 @@ def _status_series(run: Run, until: int) -> dict[str, list[list[float]]]:
     for metric in _SHOWN:
         if metric in records and len(points := records[['seconds', metric]].dropna()):
             times = np.rint(points['seconds'] * 1e9).astype(np.int64)
-            series[metric] = [times.tolist(), [float(f'{v:.4g}') for v in points[metric]]]
+            series[metric] = [times.tolist(), _significant(points[metric])]
     return series
 
 
@@ -402,5 +402,10 @@ def _by_node(run: Run, until: int, metric: str) -> dict[str, Any]:
     where = (pc.field('metric') == metric) & (pc.field('device') >= 0)
     rows = run.table('metrics', ['time_ns', 'device', 'value'], where=where)
     rows = rows[rows['time_ns'] <= until]
-    values = [float(f'{value:.4g}') for value in rows['value']]
-    return _columns(time=rows['time_ns'], device=rows['device'], value=values)
+    columns = _columns(time=rows['time_ns'], device=rows['device'])
+    return columns | {'value': _significant(rows['value'])}
+
+
+def _significant(values: Iterable[float]) -> list[float | None]:
+    """Round to four digits. JSON has no NaN or infinity, so those of a diverged run are None."""
+    return [float(f'{value:.4g}') if np.isfinite(value) else None for value in values]

@@ -21,7 +21,7 @@ _HOLDING: Final = ('compute', 'aggregate', 'down')  # a reduction is too short t
 def waits(run: Run, since: int, until: int) -> list[dict[str, Any]]:
     """Return the waits that overlap a period, each with its whole length and its explanation.
 
-    A wait that messages end has their `count`, and the `kind` and `sender` of the last. `holders`
+    A wait that messages end has their `kind`, `senders`, `arrivals` and last `sender`. `holders`
     has the start, end, device and activity of the other devices' work on its critical path.
     """
     spans = _join_waits(run.table('spans', where=pc.field('activity') == 'wait'))
@@ -89,8 +89,9 @@ def _awaited(wait: dict[str, Any], arrivals: dict[str, np.ndarray]) -> dict[str,
     ):
         return {}
     kind = arrivals['kind'][last]
-    count = int((arrivals['kind'][low:high] == kind).sum())
-    return {'count': count, 'kind': str(kind), 'sender': int(arrivals['source'][last])}
+    awaited = low + np.flatnonzero(arrivals['kind'][low:high] == kind)
+    senders, times = (arrivals[name][awaited].tolist() for name in ('source', 'delivered_ns'))
+    return {'kind': str(kind), 'sender': senders[-1], 'senders': senders, 'arrivals': times}
 
 
 def _holders(tasks: Tasks, wait: dict[str, Any], since: int, until: int) -> list[list[Any]]:

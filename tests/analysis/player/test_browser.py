@@ -41,6 +41,21 @@ seen.server = text('.told');
 server.dispatchEvent(new PointerEvent('pointerleave'));
 all('.node')[0].focus();
 seen.worker = text('.told');
+const stops = all('a, button, input, [tabindex]');
+seen.first_stop = stops[0].textContent;
+seen.outlines = stops.map((stop) => {
+  stop.focus({focusVisible: true});
+  return getComputedStyle(stop).outlineStyle;
+});
+const bounds = (element) => element.getBoundingClientRect();
+document.documentElement.style.scrollBehavior = 'auto';
+seen.hidden_pixels = all('.stage').map((stage) => {
+  scrollTo(0, 0);
+  stage.querySelector('.node').dispatchEvent(new MouseEvent('click'));
+  const told = stage.querySelector('.told');
+  const covered = bounds(told).bottom - bounds(document.querySelector('.controls')).top;
+  return Math.max(covered, told.scrollHeight - told.clientHeight);
+});
 seen.wide = document.documentElement.scrollWidth - document.documentElement.clientWidth;
 """
 
@@ -105,6 +120,40 @@ def test_nodes_show_their_activity(seen):
         seen['server'],
     )
     assert seen['worker'].startswith('worker 0 is computing (compute) for ')
+
+
+def test_play_is_the_first_tab_stop_and_every_stop_shows_its_focus(seen):
+    assert seen['first_stop'] == 'Play'
+    assert 'none' not in seen['outlines']
+
+
+def test_a_tap_on_a_node_brings_its_whole_text_above_the_controls(seen):
+    assert len(seen['hidden_pixels']) == 2
+    assert max(seen['hidden_pixels']) <= 1
+
+
+@pytest.mark.slow
+def test_huge_tiny_and_infinite_values_are_readable(small, drive, tmp_path):
+    values = [4.1e22, 4.56e-7, 12346.0, float('inf'), float('nan')]
+    metrics = {
+        'time_ns': [0] * 6,
+        'step': [0] * 6,
+        'epoch': [0.0] * 6,
+        'device': [0, 1, 2, 3, 4, -1],
+        'metric': ['consensus'] * 5 + ['train_loss'],
+        'value': [*values, 4.1e22],
+    }
+    script = """
+    seen.nodes = [...document.querySelectorAll('.node')].map((node) => {
+      node.dispatchEvent(new PointerEvent('pointerenter'));
+      return document.querySelector('.told').textContent.match(/model is (.*) from/)[1];
+    });
+    seen.state = document.querySelector('.state').textContent;
+    """
+    page = write(group([small(tmp_path / 'run', 5, metrics)]), tmp_path / 'watch.html')
+    seen = drive(page, script, fragment='#0')
+    assert seen['nodes'] == ['4.1e+22', '4.56e-7', '12,350', 'not finite', 'not finite']
+    assert 'batch loss 4.1e+22 ·' in seen['state']
 
 
 def test_nothing_is_cut_off_on_a_narrow_screen(seen):

@@ -68,6 +68,7 @@ seen.slow = all('.stage').map((stage) => all('.node', stage).flatMap(
 seen.controls = document.querySelector('.controls').getBoundingClientRect().top;
 [seen.panels, seen.legend] = ['.stages', '.legend'].map(
   (selector) => document.querySelector(selector).getBoundingClientRect().bottom);
+seen.explained = all('.legend li').map((entry) => entry.textContent);
 seen.height = innerHeight;
 seen.back = document.querySelector('a').getAttribute('href');
 seen.steps = [slider, document.body].map((element) => {
@@ -133,11 +134,15 @@ def test_the_words_about_each_node_agree_with_the_trace(runs, seen, stage):
             if node == WORKERS:  # the server waits once per round, however many spans record that
                 key = node, 'wait', current[0].step
                 parts = [s for s in spans if (s.device, s.activity, s.step) == key]
-            start, end = parts[0].start_ns, parts[-1].end_ns
+            end = parts[-1].end_ns
             assert end == nanoseconds('until', text)
-            due = [m for m in messages if m.target == node and start < m.delivered_ns <= end]
+            due = [m for m in messages if m.target == node and now < m.delivered_ns <= end]
+            if not due:
+                assert 'has all its messages' in text
+                continue
             last = max(due, key=lambda message: message.delivered_ns)
-            count, sender = re.search(r'for (\d+) .*? from \w+ (\d+)', text).groups()
+            count, senders = re.search(r'for (\d+) .*? from ([^;]*)', text).groups()
+            sender = senders.split()[-1]
             assert int(count) == sum(message.kind == last.kind for message in due)
             assert last.delivered_ns in {m.delivered_ns for m in due if m.source == int(sender)}
             explained += 1
@@ -148,10 +153,21 @@ def test_the_words_about_each_node_agree_with_the_trace(runs, seen, stage):
     assert explained > 20
 
 
-def test_the_server_waits_for_all_gradients_and_last_for_the_slow_worker(seen):
+def test_the_server_waits_for_the_missing_gradients_and_last_for_the_slow_worker(seen):
     waiting = [texts[WORKERS] for *_, texts in frames(seen, 0) if 'is waiting' in texts[WORKERS]]
     assert len(waiting) > 20
-    assert all(f'{WORKERS} gradient messages, the last from worker {SLOW}' in t for t in waiting)
+    awaited = {re.search('for ([^;]*)', text)[1] for text in waiting}
+    assert all(text.endswith(f'worker {SLOW}') for text in awaited)
+    assert awaited >= {
+        f'{WORKERS} gradient messages, the last from worker {SLOW}',
+        f'1 more gradient message from worker {SLOW}',
+    }
+
+
+def test_a_rejected_offer_is_not_called_a_model(runs, seen):
+    sizes = runs[2].table('messages').groupby('kind', observed=True)['bytes']
+    assert sizes.min()['model'] == 4 * (65 * 64 + 65 * 10)  # the weights and biases of both layers
+    assert 'message: rejection, 8 B' in seen['explained']
 
 
 @pytest.mark.parametrize('stage', [0, 1], ids=['server', 'ring'])

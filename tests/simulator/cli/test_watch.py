@@ -51,10 +51,23 @@ def test_a_sweep_is_played_under_the_condition_of_its_report(tmp_path):
     page = tmp_path / 'page.html'
     result = CliRunner().invoke(main, ['watch', str(tmp_path / 'watched'), '--out', str(page)])
     assert result.exit_code == 0, result.output
-    [condition] = re.findall(r'Showing server, ring( \(.*Gb/s.*\))\.', result.stderr)
+    [condition] = re.findall(r'Showing server.*; ring( \(.*Gb/s.*\))\.', result.stderr)
     assert f'ring{condition}' in page.read_text()
     without_link = re.sub('</b> <span.*Back to the report</a>', '</b>', of_report.read_text())
-    assert page.read_text().replace(condition, '') == without_link
+    assert page.read_text() == without_link
+
+
+@pytest.mark.slow
+def test_the_player_of_a_single_variant_or_run_names_its_condition(tmp_path):
+    file = tmp_path / 'sweep.yaml'
+    file.write_text(f'{SCENARIO}vary: {{cluster.link.bandwidth: [2 Gb/s, 10 Gb/s]}}\n')
+    assert CliRunner().invoke(main, ['run', str(file), '--out', str(tmp_path)]).exit_code == 0
+    [of_report] = tmp_path.rglob('watch.html')
+    run = min(tmp_path.rglob('manifest.json')).parent
+    assert CliRunner().invoke(main, ['watch', str(run)]).exit_code == 0
+    for page in (of_report, run / 'watch.html'):
+        [title] = re.findall('class="figure-title">(.*?)<', page.read_text())
+        assert title.count('Gb/s') == 1
 
 
 def test_too_many_selected_variants_are_named(place):

@@ -5,6 +5,7 @@
   const SECONDS = 6; // playback time of one round at speed 1
   const MIN_HEIGHT = 180; // of a drawing, in pixels
   const SLIDER_STEP = 0.02; // of a round's playback, per arrow key on the slider
+  const MAX_NAMED = 2; // senders of the messages that a node is waiting for
   const SVG = 'http://www.w3.org/2000/svg';
 
   const all = (selector, root = document) => [...root.querySelectorAll(selector)];
@@ -100,10 +101,13 @@
       const choose = (which) => () => { this.chosen = which(); render(); };
       group.addEventListener('pointerenter', choose(() => node));
       group.addEventListener('pointerleave', choose(() => this.pinned));
+      // Scrolling between a press and its release would move the node from under the pointer.
+      const reveal = () => this.figure.querySelector('.told').scrollIntoView({ block: 'nearest' });
       group.addEventListener('focus', choose(() => node));
+      group.addEventListener('keyup', (event) => event.key === 'Tab' && reveal());
       group.addEventListener('blur', choose(() => this.pinned));
       const pin = choose(() => (this.pinned = this.pinned === node ? -1 : node));
-      group.addEventListener('click', pin);
+      group.addEventListener('click', () => { pin(); reveal(); });
       group.addEventListener('keydown', (event) => event.key === 'Enter' && pin());
       return group;
     }
@@ -310,17 +314,22 @@
       return isUsed && now >= this.nodes.last_active[node] ? 'finishes no further step or wait before the run ends' : 'is idle';
     }
 
-    // Describe a wait, and draw the route of the message that ends it.
+    // Describe a wait, and draw the routes of the messages that are still missing.
     waiting(node, now) {
-      const { operation, end, count, kind, sender, holders } = this.waitsByNode[node]
+      const { operation, end, kind, senders, arrivals, holders } = this.waitsByNode[node]
         .find((wait) => wait.start <= now && now < wait.end);
-      if (!count) return `is waiting (${words(operation)}) until ${time(end)}`;
+      if (!senders) return `is waiting (${words(operation)}) until ${time(end)}`;
+      const missing = senders.slice(last(arrivals, now) + 1);
+      if (!missing.length) return `has all its messages, and is waiting (${words(operation)}) until ${time(end)}`;
       let awaited = 'the sum from the switches';
       if (!isSum({ kind })) {
-        const { points } = this.way(sender, node, now);
-        this.awaited.setAttribute('d', `M${points.map((point) => point.map((v) => v.toFixed(1)).join(' ')).join('L')}`);
-        const messages = count > 1 ? `${count} ${words(kind)} messages, the last` : `1 ${words(kind)} message`;
-        awaited = `${messages} from ${this.nameOf(sender)}`;
+        const sources = [...new Set(missing)];
+        const routes = sources.map((source) => this.way(source, node, now).points);
+        this.awaited.setAttribute('d', routes.map((points) => `M${points.map((point) => point.map((v) => v.toFixed(1)).join(' ')).join('L')}`).join(''));
+        const more = missing.length < senders.length ? ' more' : '';
+        const from = sources.length > MAX_NAMED ? `, the last from ${this.nameOf(missing.at(-1))}`
+          : ` from ${sources.map((source) => this.nameOf(source)).join(' and ')}`;
+        awaited = `${missing.length}${more} ${words(kind)} message${missing.length > 1 ? 's' : ''}${from}`;
       }
       const text = `is waiting until ${time(end)} for ${awaited}`;
       const [, , holder, activity] = holders?.find(([from, to]) => from <= now && now < to) || [];
@@ -446,6 +455,7 @@
   }
 
   function layout() {
+    document.documentElement.style.scrollPaddingBottom = `${controls.offsetHeight}px`;
     // The drawings get the height that the rest of the page leaves, unless they would be too small.
     for (const stage of stages) stage.layout(MIN_HEIGHT);
     render();
