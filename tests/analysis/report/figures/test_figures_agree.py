@@ -209,11 +209,11 @@ def test_a_sweep_of_several_variants_has_one_panel_per_value_on_shared_axes(make
     assert len({(ax.get_xlim(), ax.get_ylim()) for ax in axes}) == 1
 
 
-def test_a_column_names_what_its_number_counts_but_keeps_its_csv_name(make_study):
+def test_a_column_names_what_its_number_counts_and_in_csv_its_metric(make_study):
     figures = {('mean', count): around(0.8) for count in (0, 1)}
     table = answers(make_study(figures, by='final_accuracy', vary=BYZANTINE))
     assert table.head == ['0 Byzantine nodes', '1 Byzantine node']
-    assert {'0', '1, deviation'} <= set(frame(table))
+    assert 'final test accuracy at 1 Byzantine node, deviation' in frame(table)
 
 
 def test_simulated_values_are_not_called_measured(server_and_ring):

@@ -75,7 +75,7 @@ def test_every_figure_saves_an_svg_that_needs_no_style_sheet(seen):
 
 def test_saved_curves_have_their_legend_and_markers(seen):
     figure, chart = (seen['files'][f'{name}.svg'] for name in ('answer', 'curves'))
-    assert texts(figure) & texts(chart) >= {'ring', 'parameter server'}
+    assert texts(figure) & texts(chart) >= {'ring all-reduce', 'parameter server'}
     assert figure.count('<use') == seen['markers'] > 0
     assert chart.count('class="point"') > 2
 
@@ -93,5 +93,5 @@ def test_a_png_has_the_light_colors_on_white(seen, name):
 
 def test_a_hidden_variant_is_not_saved(seen):
     for svg in seen['without_first']:
-        assert len(texts(svg) & {'ring', 'parameter server'}) == 1
+        assert len(texts(svg) & {'ring all-reduce', 'parameter server'}) == 1
         assert not re.search(r'#0072b2|rgb\(0, 114, 178\)', svg)

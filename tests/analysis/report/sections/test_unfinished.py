@@ -55,7 +55,7 @@ def test_running_folder_shows_its_curves_and_follows_them(tmp_path, folders):
     leave_running(folders[0], [0.1, 0.5, 0.75])  # the manifest stays the same
     answer, table, out = report(tmp_path / 'long')
     assert 'has recorded 2 rounds' in answer['headline']
-    assert table['latest test accuracy'].tolist() == ['0.750', '–']
+    assert table['latest test accuracy'].fillna(-1).tolist() == [0.75, -1]
     assert before not in out.read_text()
 
 

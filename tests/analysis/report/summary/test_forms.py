@@ -59,7 +59,7 @@ def test_the_csv_files_keep_a_swept_rule_as_their_rows(run, tmp_path, attacks):
     data = frames(report)
     assert [row.name for row in report.table.rows] == ['plain', 'skewed']
     assert data['variants'].iloc[:, 0].tolist() == ['median', 'mean']
-    assert {'plain', 'skewed'} <= {*data['variants']}
+    assert {'plain', 'skewed'} <= {name.partition(' with ')[2] for name in data['variants']}
     assert {*data['curves']['variant']} == {'median', 'mean'}
 
 

@@ -140,12 +140,12 @@ def test_a_comparison_without_a_size_gives_its_direction(make_study):
     assert [row.cells[column].text for row in table.rows] == ['–', 'better']
 
 
-def test_long_numbers_are_rounded_in_text_but_not_in_csv_files(make_study):
+def test_long_numbers_are_rounded_in_headings(make_study):
     rates = (0.5572531543657844, 1e12)
     figures = {(name, rate): times(k) for k, name in enumerate('ab', 1) for rate in rates}
     table = answers(make_study(figures, vary=RATE))
     assert list(table.head) == ['learning rate 0.557', 'learning rate 1e+12']
-    assert {'0.5572531543657844', '1000000000000.0'} <= set(frame(table))
+    assert frame(table).columns[1].endswith(' at a learning rate of 0.557')
 
 
 def test_an_empty_value_is_named_by_its_key_in_text_but_not_in_csv_files(make_study):

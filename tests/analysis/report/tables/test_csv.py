@@ -34,15 +34,20 @@ def export(folder, **sections):
     return results.runs, table, pd.read_csv(folder / 'report-data/variants.csv', index_col=0)
 
 
+def assert_same(value, cell):
+    if isinstance(value, str) or pd.isna(value):
+        assert cell.text == ('' if pd.isna(value) else value)
+    else:
+        assert value == pytest.approx(cell.value.mean)
+
+
 def test_a_list_has_each_column_with_the_same_value(tmp_path):
     runs, table, csv = export(tmp_path, variants=VARIANTS, vary={'seed': [1, 2, 3]})
     assert {'rounds', 'time per round', 'bytes to target'} < {*table.head}
     for row in table.rows:
         for heading, cell in zip(table.head, row.cells, strict=True):
-            value = csv.fillna('').loc[row.name, heading.removeprefix('mean ')]
-            assert value == (
-                cell.text if isinstance(value, str) else pytest.approx(cell.value.mean)
-            )
+            value = csv.loc[row.name, heading.removeprefix('mean ')]
+            assert_same(value, cell)
         own = [run.summary for run in runs if run.variant == row.name]
         paces = [summary['time_to_target'] / summary['rounds_to_target'] for summary in own]
         columns = [f'time per round{suffix}' for suffix in ('', ', deviation', ', seeds')]
@@ -72,7 +77,5 @@ def test_a_sweep_of_one_variant_has_the_other_columns_of_its_table(tmp_path):
     assert 'time per round' in table.head
     for row in table.rows:
         for heading, cell in zip(table.head, row.cells, strict=True):
-            [value] = csv.fillna('')[f'{heading} at a latency of {row.name}']
-            assert value == (
-                cell.text if isinstance(value, str) else pytest.approx(cell.value.mean)
-            )
+            [value] = csv[f'{heading} at a latency of {row.name}']
+            assert_same(value, cell)

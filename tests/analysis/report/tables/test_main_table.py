@@ -91,7 +91,8 @@ def test_a_sweep_has_a_row_per_value_and_its_csv_file_a_column(make_study):
     table = main_table(make_study({('a', n): [8 / n] for n in (2, 4, 8)}, vary=WORKERS))
     expected = [('2 workers', '4.0×'), ('4 workers', '2.0×'), ('8 workers', '')]
     assert [*column(table, 'versus best').items()] == expected
-    assert frame(table)[['2', '4', '8']].to_numpy().tolist() == [[4, 2, 1]]
+    headings = [f'time to a test accuracy of 0.9 at {n} workers' for n in (2, 4, 8)]
+    assert frame(table)[headings].to_numpy().tolist() == [[4, 2, 1]]
 
 
 def test_a_grid_has_one_value_per_cell_and_folds_its_distances(make_study):
