@@ -1,6 +1,6 @@
 // Save figures as SVG or PNG files. They have the light color scheme on white, whatever the page has.
 const { lightValue, saveButtons } = (() => {
-  const SVG = 'http://www.w3.org/2000/svg';
+  const SVG = document.querySelector('svg')?.namespaceURI;
   const PNG_SCALE = 4; // pixels per point, which prints at about 300 dpi
   const MAX_PNG_SIDE = 4096; // phones cannot draw a larger canvas
   const MAX_WIDTH = 900; // of a row of panels, in points
