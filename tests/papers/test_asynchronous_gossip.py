@@ -43,14 +43,14 @@ def test_adpsgd_matches_its_reference_loop(simulate, setting, transfer):
         learning={'model': recording_two_layers},
     )
     offers = run.messages.query('kind == "offer"')
-    replies = run.messages.query('kind == "model"')
+    replies = run.messages.query('kind in ("model", "rejection")')
     spans = run.table('spans').query('operation == "gradient"')
 
     def offer_arrival(reply):
         earlier = offers[(offers.source == reply.target) & (offers.sent_ns < reply.sent_ns)]
         return earlier.delivered_ns.max()
 
-    accepted = sorted(replies[replies.bytes > NUMBER_BYTES].itertuples(), key=offer_arrival)
+    accepted = sorted(replies[replies.kind == 'model'].itertuples(), key=offer_arrival)
     events = [
         *((row.start_ns, READ, row) for row in spans.itertuples()),
         *((row.end_ns, APPLY, row) for row in spans.itertuples()),

@@ -77,7 +77,7 @@ def test_of_two_crossing_offers_one_is_rejected_and_the_other_waits(tools):
     run = tools.gossip(experiment, 'pairwise', start='own')
     # both offer at once: one peer rejects with 8 bytes, and then the other answers
     first = run.table('messages').sort_values('sent_ns', kind='stable').head(4)
-    assert [*first.kind] == ['offer', 'offer', 'model', 'model']
+    assert [*first.kind] == ['offer', 'offer', 'rejection', 'model']
     assert {*first.source[2:]} == {0, 1}
     assert [*first.bytes[2:]] == [8, 4 * run.models.shape[1]]
     np.testing.assert_allclose(run.models, run.starts.mean(axis=0)[None].repeat(2, 0), atol=1e-6)
