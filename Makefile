@@ -15,7 +15,7 @@ INSTALL := $(BIN)/python -m pip install -qq --no-compile -c .ci/constraints.txt
 WITH_TORCH := safetensors transformers peft lightning torchmetrics torch-geometric opacus
 
 .PHONY: demo test lint test-slow test-torch test-combinations test-pairs test-all course mutants
-.PHONY: validate reproduce bench gpu reference docs pictures lock release-check clean
+.PHONY: validate reproduce bench gpu reference docs pictures lock headlines release-check clean
 
 demo: $(RUNS)
 	$(BIN)/bosphorus run scenarios/quickstart.yaml
@@ -101,9 +101,13 @@ docs: reference $(VENV)/.ready-docs
 pictures: $(READY)
 	$(BIN)/python docs/_tools/pictures $(only)
 
+# Fail if a headline figure of the README was measured with another version than this one.
+headlines: $(READY)
+	$(BIN)/python -m tests.docs.headlines
+
 # Run the checks that CONTRIBUTING.md lists before a release, one at a time. This takes hours.
 release-check:
-	$(MAKE) --jobs=1 --keep-going test-all mutants validate bench
+	$(MAKE) --jobs=1 --keep-going headlines test-all mutants validate bench
 	$(MAKE) pictures
 	$(MAKE) docs
 

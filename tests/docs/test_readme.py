@@ -7,6 +7,7 @@ from click.testing import CliRunner
 
 import bosphorus
 from bosphorus.simulator.cli import main
+from tests.docs.headlines import HEADER, headline_versions, stale_headlines
 from tests.docs.manual import ROOT, blocks
 
 BLOCKS = blocks(ROOT / 'README.md')
@@ -16,6 +17,24 @@ def test_the_scenario_is_the_shipped_quickstart():
     [shown] = [block.code for block in BLOCKS if block.language == 'yaml']
     _, shipped = (ROOT / 'scenarios/quickstart.yaml').read_text('utf-8').split('\n', 1)
     assert shown == shipped
+
+
+def test_every_headline_names_its_version():
+    versions = headline_versions((ROOT / 'README.md').read_text('utf-8'))
+    assert {'Accuracy', 'Speed of the simulator'} <= versions.keys()
+    assert all(versions.values())
+
+
+def test_a_headline_is_stale_unless_it_rests_on_this_version_alone():
+    rows = [
+        '| [Current](a.md) | Faster than 0.9.0 | <!-- versions -->0.16.0<!-- end --> |',
+        '| Mixed | 3 % | 0.7.0, 0.16.0 |',
+        '| Unnamed | 3 % | soon |',
+    ]
+    assert stale_headlines('\n'.join([HEADER, '|---|---|---|', *rows, '', 'Text']), '0.16.0') == [
+        'README.md: Expected version 0.16.0 for "Mixed", found 0.7.0, 0.16.0. Measure it again.',
+        'README.md: Expected version 0.16.0 for "Unnamed", found none. Measure it again.',
+    ]
 
 
 @pytest.mark.slow

@@ -1,8 +1,11 @@
 """Fill the tables of cells, the manual's overview and the README's counts from recorded results."""
 
 import re
+from itertools import chain, starmap
 from math import inf
 from statistics import fmean, median
+
+from packaging.version import Version
 
 from tests.reproduce.studies import (
     AUTHORS_CODE,
@@ -13,12 +16,14 @@ from tests.reproduce.studies import (
     compare_section,
     comparisons,
     format_label,
+    recorded,
     recorded_seeds,
 )
 
 PAGE = ROOT / 'docs/reproduced-papers.md'
 CELL_TABLES = ROOT / 'scenarios/papers/RESULTS.md'
 README = ROOT / 'README.md'
+SHIPPED_SEED = 0
 
 
 def is_accuracy(name):
@@ -42,6 +47,14 @@ def format_values(name, values):
     return f'{mean} ({low}\N{EN DASH}{high})' if len(values) > 1 else mean
 
 
+def format_versions(records):
+    return ', '.join(sorted({record.version for record in records}, key=Version))
+
+
+def cell_records(cells):
+    return [record for cell in cells for record in cell.records]
+
+
 def study_tables(name):
     """Return a table of a study's cells per source. Our values are bold where they disagree."""
     rows = {}
@@ -52,10 +65,10 @@ def study_tables(name):
         reference = format_values(name, cell.reference)
         if cell.band:
             reference += ' ({:g}\N{EN DASH}{:g})'.format(*cell.band)
-        row = (cell.label, ours, reference)
+        row = (cell.label, ours, reference, format_versions(cell.records))
         rows.setdefault(cell.source, []).append(row)
     return '\n\n'.join(
-        markdown_table(('Cell', 'Bosphorus', source.capitalize()), rows[source])
+        markdown_table(('Cell', 'Bosphorus', source.capitalize(), 'Version'), rows[source])
         for source in SOURCES
         if source in rows
     )
@@ -70,9 +83,10 @@ def definitions_table():
             setting = {'variant': variant, 'adversary.workers.attack': attack}
             labels = [format_label({**setting, 'aggregation': rule}) for rule in rules]
             seeds = [recorded_seeds('distributed_momentum', label) for label in labels]
-            means = [f'{100 * fmean(values):.1f}' if values else 'not run' for values in seeds]
-            rows.append((format_label(setting), *means))
-    return markdown_table(('Setting', *(f'`{rule}`' for rule in rules)), rows)
+            values = [[record.value for record in records] for records in seeds]
+            means = [f'{100 * fmean(cell):.1f}' if cell else 'not run' for cell in values]
+            rows.append((format_label(setting), *means, format_versions(chain(*seeds))))
+    return markdown_table(('Setting', *(f'`{rule}`' for rule in rules), 'Version'), rows)
 
 
 def distance(name, cell):
@@ -104,8 +118,25 @@ def overview_table(finished):
                 unit = ' points' if is_accuracy(name) else ' %'
                 spread = [f'{summary(distances):.1f}{unit}' for summary in (median, max)]
                 tolerance = format_tolerance(name, cells[0].tolerance)
-                rows.append((f'`{name}`', source, format_count(cells), tolerance, *spread))
-    header = ('Study', 'Reference', 'Agree', 'Tolerance', 'Median distance', 'Largest')
+                versions = format_versions(cell_records(cells))
+                rows.append(
+                    (f'`{name}`', source, format_count(cells), tolerance, *spread, versions)
+                )
+    header = ('Study', 'Reference', 'Agree', 'Tolerance', 'Median distance', 'Largest', 'Version')
+    return markdown_table(header, rows, text_columns=2)
+
+
+def misses_table(finished):
+    """Return a row per cell that disagrees, with the value that the shipped scenario gives."""
+    rows = []
+    for name, cells in finished.items():
+        for cell in cells:
+            if not cell.agrees:
+                shipped = recorded(name).get((cell.label, SHIPPED_SEED))
+                columns = [shipped.value] if shipped else [], cell.ours, cell.reference
+                values = [format_values(name, column) for column in columns]
+                rows.append((f'`{name}`', cell.label, *values))
+    header = ('Study', 'Cell', 'Shipped seed', 'All recorded seeds', 'Reference')
     return markdown_table(header, rows, text_columns=2)
 
 
@@ -136,9 +167,21 @@ def distance_sentence(finished):
 def headline_sentence(finished):
     cells = [(name, cell) for name in finished for cell in finished[name]]
     published = format_count([cell for _, cell in cells if cell.source == PUBLISHED])
-    worst = max((distance(name, cell) for name, cell in cells if is_accuracy(name)), default=0)
-    miss = f'{worst:.0f} accuracy points'
-    return f'We match {published} published values, and the worst miss is {miss}'
+    accuracies = [(name, cell) for name, cell in cells if is_accuracy(name)]
+    single_runs = [
+        (name, cell._replace(records=[record]))
+        for name, cell in accuracies
+        for record in cell.records
+    ]
+    worst_mean, worst_run = (
+        f'{max(starmap(distance, pairs), default=0):.0f}' for pairs in (accuracies, single_runs)
+    )
+    sentence = (
+        f'We match {published} published values. The worst miss is {worst_run} accuracy points'
+    )
+    if worst_mean == worst_run:
+        return sentence
+    return f'{sentence} for one seed, and {worst_mean} for a mean of seeds'
 
 
 def pages():
@@ -148,9 +191,11 @@ def pages():
     pending = sum(len(cells[name]) - len(finished[name]) for name in STUDIES)
     tables = {name: study_tables(name) for name in STUDIES}
     tables |= {'overview': overview_table(finished), 'definitions': definitions_table()}
+    tables['misses'] = misses_table(finished)
     blocks = {name: f'\n\n{table}\n\n' for name, table in tables.items()}
     blocks |= {'count': count_sentence(finished, pending), 'distance': distance_sentence(finished)}
     blocks['headline'] = headline_sentence(finished)
+    blocks['versions'] = format_versions(cell_records(chain(*finished.values())))
     pattern = re.compile(rf'(<!-- ({"|".join(blocks)}) -->).*?(?=<!-- end -->)', re.DOTALL)
     return {
         page: pattern.sub(lambda match: match[1] + blocks[match[2]], page.read_text('utf-8'))

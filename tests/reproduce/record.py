@@ -1,8 +1,8 @@
 """Record the finished cells of `scenarios/papers` from the results folders RUNS.
 
-Only runs with the shipped settings count, with any seed. They are merged into `results/`, from
-which scenarios/papers/RESULTS.md, the overview in docs/reproduced-papers.md and the README's counts
-are then rewritten.
+Only runs with the shipped settings count, with any seed. They are merged into `results/`, where
+each cell keeps the values of its latest version. scenarios/papers/RESULTS.md, the overview in
+docs/reproduced-papers.md and the README's counts are then rewritten.
 """
 
 import csv
@@ -10,6 +10,7 @@ from math import isnan
 from pathlib import Path
 
 import click
+from packaging.version import Version
 
 from bosphorus.analysis.arrangement.groups import group, split_superseded
 from bosphorus.analysis.metrics.curves import curve
@@ -27,6 +28,7 @@ from tests.reproduce.page import pages
 from tests.reproduce.studies import (
     RESULTS,
     STUDIES,
+    Record,
     compare_section,
     format_label,
     recorded,
@@ -52,7 +54,7 @@ def cell_rounds(spec, rows):
 
 
 def measured(name, folder):
-    """Return the values of the finished runs that have the shipped settings, by cell and seed."""
+    """Return the records of the finished runs that have the shipped settings, by cell and seed."""
     rows = reference_rows(name)
     with use_plugins(with_shipped_plugins([STUDIES[name]], ())), without_downloads():
         shipped = [
@@ -60,12 +62,13 @@ def measured(name, folder):
             for spec in load(STUDIES[name], checks=lambda run: ())
         ]
     runs, _ = split_superseded(run for run in load_runs(folder).runs if run.finished)
-    values = {}
+    records = {}
     for run in runs:
         spec = next((own for key, own in shipped if key == settings(run.manifest['chosen'])), None)
         if spec is None or 'dataset_size' in run.summary.get('warning_kinds', ()):
             click.echo(f'{run.folder}: Skipped, because it has other settings or data.')
             continue
+        version = run.manifest['versions']['bosphorus']
         groups = group([run])
         criterion = Criterion(groups, compare_section(name)['by'])
         for label, number in cell_rounds(spec, rows).items():
@@ -73,18 +76,26 @@ def measured(name, folder):
             if isnan(value):
                 click.echo(f'{run.folder}: Skipped {label}, because it has no value.')
             else:
-                values[label, run.seed] = value
+                records[label, run.seed] = Record(value, version)
         for cell in CURVE_CELLS.get(name, ()):
             if cell.describes(spec):
-                values[cell.label, run.seed] = cell.statistic(curve(run))
-    return values
+                records[cell.label, run.seed] = Record(cell.statistic(curve(run)), version)
+    return records
+
+
+def merge_records(stored, new):
+    """Return the records of each cell's latest version, so that no mean mixes versions."""
+    records = sorted([*stored.items(), *new.items()], key=lambda item: Version(item[1].version))
+    latest = {cell: version for (cell, _), (_, version) in records}
+    return {key: record for key, record in records if record.version == latest[key[0]]}
 
 
 def record(name, folder):
-    values = recorded(name) | measured(name, folder)
-    rows = [(*key, f'{value:.6g}') for key, value in sorted(values.items())]
+    records = merge_records(recorded(name), measured(name, folder))
+    rows = [(*key, f'{value:.6g}', version) for key, (value, version) in sorted(records.items())]
+    header = ('cell', 'seed', 'value', 'version')
     with (RESULTS / f'{name}.csv').open('w', encoding='utf-8', newline='') as file:
-        csv.writer(file, lineterminator='\n').writerows([('cell', 'seed', 'value'), *rows])
+        csv.writer(file, lineterminator='\n').writerows([header, *rows])
 
 
 @click.command(help=__doc__)

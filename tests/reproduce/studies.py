@@ -32,8 +32,15 @@ LABELS = {
 """The format of each column of a reference file that names a cell, in the order of the label."""
 
 
+class Record(NamedTuple):
+    """The value of one cell and seed, and the version of Bosphorus that computed it."""
+
+    value: float
+    version: str
+
+
 class Comparison(NamedTuple):
-    """A cell's reference values, and our recorded values, one per seed.
+    """A cell's reference values, and our records, one per seed.
 
     A published `band` takes the place of the range of the reference values.
     """
@@ -41,9 +48,13 @@ class Comparison(NamedTuple):
     label: str
     source: str
     reference: list[float]
-    ours: list[float]
+    records: list[Record]
     tolerance: dict[str, float]
     band: tuple[float, ...] = ()
+
+    @property
+    def ours(self):
+        return [record.value for record in self.records]
 
     @property
     def agrees(self):
@@ -73,13 +84,15 @@ def format_label(row):
 
 
 def recorded(name):
-    """Return the recorded values of a study, by cell and seed."""
+    """Return the records of a study, by cell and seed."""
     rows = read_rows(RESULTS / f'{name}.csv')
-    return {(row['cell'], int(row['seed'])): float(row['value']) for row in rows}
+    return {
+        (row['cell'], int(row['seed'])): Record(float(row['value']), row['version']) for row in rows
+    }
 
 
 def recorded_seeds(name, label):
-    return [value for (cell, _), value in recorded(name).items() if cell == label]
+    return [record for (cell, _), record in recorded(name).items() if cell == label]
 
 
 def comparisons(name):

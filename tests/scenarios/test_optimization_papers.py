@@ -169,4 +169,4 @@ def test_asynchronous_sgd_reaches_the_first_published_loss(method):
     results = bosphorus.run('papers/asynchronous_sgd', sets=[*short, *others])
     assert '1 of 4 cells agree' in str(results)
     recorded = studies.recorded('asynchronous_sgd')[f'{method}, round {rounds}', 0]
-    assert results.runs[0].summary['objective'] == pytest.approx(recorded, rel=0.01)
+    assert results.runs[0].summary['objective'] == pytest.approx(recorded.value, rel=0.01)

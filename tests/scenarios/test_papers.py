@@ -43,7 +43,25 @@ def test_a_copy_of_relaysgd_takes_the_published_and_the_recorded_steps():
     command('scenarios copy papers/relaysgd')
     assert '6 of 6 cells agree' in command('run scenarios/papers/relaysgd.yaml --jobs 1')
     measured = record.measured('relaysgd', Path('runs/relaysgd'))
-    assert measured == pytest.approx(studies.recorded('relaysgd'), rel=0.03)
+    assert measured == {
+        key: (pytest.approx(value, rel=0.03), bosphorus.__version__)
+        for key, (value, _) in studies.recorded('relaysgd').items()
+    }
+
+
+def test_a_rerun_cell_replaces_all_seeds_of_earlier_versions(tmp_path, monkeypatch):
+    for module in studies, record:
+        monkeypatch.setattr(module, 'RESULTS', tmp_path)
+    header = 'cell,seed,value,version'
+    kept = ['D2 on a ring,0,48,0.9.0', 'RelaySGD on a line,0,1,99.0.0']
+    replaced = ['all-reduce,0,1,0.9.0', 'all-reduce,1,2,0.9.0']
+    Path('relaysgd.csv').write_text('\n'.join([header, *kept, *replaced]))
+    variants = {cell.label for cell in studies.comparisons('relaysgd')}
+    others = variants - {'all-reduce', 'RelaySGD on a line'}
+    bosphorus.run('papers/relaysgd', sets=[f'variants.{name}=null' for name in others], out='part')
+    record.record('relaysgd', Path('part'))
+    rerun = f'all-reduce,0,7,{bosphorus.__version__}'
+    assert Path('relaysgd.csv').read_text().splitlines() == [header, *kept, rerun]
 
 
 def assert_short_run_is_no_reproduction(name, runs, cells):
@@ -109,24 +127,27 @@ def test_every_study_has_its_table_beside_the_scenarios():
 def test_the_counts_separate_sources_misses_and_cells_that_were_not_run(tmp_path, monkeypatch):
     monkeypatch.setattr(studies, 'RESULTS', tmp_path)
     results = {
-        'relaysgd': 'all-reduce,0,6\nall-reduce,1,10\nD2 on a ring,0,48\n',
+        'relaysgd': 'all-reduce,0,6,0.9.0\nall-reduce,1,10,0.9.0\nD2 on a ring,0,48,0.16.0\n',
         # The published means are 79.4, 38.1 and 93.1. The first range ends at 88.8.
-        'bucketing': '"RFA, bucket size 1",0,0.914\n"Krum, bucket size 1",0,0.181\n'
-        '"mean, bucket size 1",0,0.931\n',
-        'distributed_momentum': '"`median`, server momentum, `alie`",0,0.766\n'
-        '"`bulyan`, server momentum, `alie`",0,0.5\n',
+        'bucketing': '"RFA, bucket size 1",0,0.914,0.16.0\n"mean, bucket size 1",0,0.931,0.16.0\n'
+        '"Krum, bucket size 1",0,0.081,0.16.0\n"Krum, bucket size 1",1,0.281,0.16.0\n',
+        'distributed_momentum': '"`median`, server momentum, `alie`",0,0.766,0.16.0\n'
+        '"`bulyan`, server momentum, `alie`",0,0.5,0.8.0\n',
     }
     for name, rows in results.items():
-        Path(f'{name}.csv').write_text(f'cell,seed,value\n{rows}')
+        Path(f'{name}.csv').write_text(f'cell,seed,value,version\n{rows}')
     pending = sum(len(studies.comparisons(name)) for name in studies.STUDIES) - 6
     pages = page.pages()
     readme, text, tables = pages[page.README], pages[page.PAGE], pages[page.CELL_TABLES]
-    assert '3 of 5 published values, and the worst miss is 20 accuracy points' in readme
+    assert '3 of 5 published values. The worst miss is 30 accuracy points for one seed' in readme
+    assert ', and 20 for a mean of seeds' in readme
+    assert '<!-- versions -->0.9.0, 0.16.0<' in readme
+    assert '| `bucketing` | Krum, bucket size 1 | 8.1 | 18.1 (8.1\N{EN DASH}28.1) | 38.1 (' in text
     assert '3 of 5 cells agree with published values, and 1 of 1 with output of the' in text
     assert f'; {pending} more are not yet run' in text
     assert 'median of 7.0 points from the reference mean, at most 12.0 where' in text
-    assert '| `relaysgd` | published | 1 of 2 | 3 % or 1 | 9.3 % | 14.3 % |' in text
+    assert '| `relaysgd` | published | 1 of 2 | 3 % or 1 | 9.3 % | 14.3 % | 0.9.0, 0.16.0 |' in text
     assert '| `bucketing` | published | 2 of 3 | 5 points | 12.0 points | 20.0 points |' in text
     assert '| all-reduce | 8 (6\N{EN DASH}10) | 7 |' in tables
-    assert '| D2 on a ring | **48** | 46 |' in tables
-    assert '| server momentum, `alie` | not run | not run | 50.0 | not run |' in tables
+    assert '| D2 on a ring | **48** | 46 | 0.16.0 |' in tables
+    assert '| server momentum, `alie` | not run | not run | 50.0 | not run | 0.8.0 |' in tables
