@@ -1,4 +1,4 @@
-"""The cost of runs that differ only in their cluster, relative to training each of them."""
+"""The cost of runs that differ only in their cluster, relative to `resume: false`."""
 
 from time import process_time
 
@@ -47,32 +47,26 @@ def seconds(document, out, **options):
     return process_time() - began
 
 
-def training_seconds(out, model=None):
-    seconds(scenario(2, model), out / 'warm-up')
-    return seconds(scenario(SHORT, model, resume=False), out / 'trained')
-
-
-def report(name, ratio, target):
-    print(f'\n{name}: {ratio:.2f} of the time of training every run (at most {target})')
+def check_gain(name, document, out, target, **options):
+    """Time one command in `out/shared`, and again with `resume: false`, which trains every run."""
+    seconds(document | {'stop': {'rounds': 2}}, out / 'warm-up', **options)
+    trained = seconds(document | {'resume': False}, out / 'trained', **options)
+    shared = seconds(document, out / 'shared', **options)
+    ratio = shared / trained
+    print(f'\n{name}: {ratio:.2f} of {trained:.1f} s with `resume: false` (at most {target})')
     assert ratio <= target
 
 
 def test_rerun_after_editing_the_hardware(tmp_path):
-    seconds(scenario(2), tmp_path / 'warm-up')
-    first = seconds(scenario(LONG), tmp_path)
-    report('edit', seconds(scenario(LONG, bandwidth='1 Gb/s'), tmp_path) / first, 0.1)
+    seconds(scenario(LONG), tmp_path / 'shared')
+    check_gain('edit', scenario(LONG, bandwidth='1 Gb/s'), tmp_path, 0.1)
 
 
 @pytest.mark.parametrize('build', [lambda: None, module], ids=['builtin', 'module'])
 def test_eight_bandwidths(build, tmp_path):
-    model = build()
-    trained = len(BANDWIDTHS) * training_seconds(tmp_path, model)
-    swept = scenario(SHORT, model, vary={'cluster.link.bandwidth': BANDWIDTHS})
-    report('eight bandwidths', seconds(swept, tmp_path / 'swept') / trained, 0.25)
+    swept = scenario(SHORT, build(), vary={'cluster.link.bandwidth': BANDWIDTHS})
+    check_gain('eight bandwidths', swept, tmp_path, 0.25)
 
 
 def test_what_if(tmp_path):
-    one = training_seconds(tmp_path)
-    shared = seconds(scenario(SHORT), tmp_path / 'changed', what_if=True)
-    runs = len([*(tmp_path / 'changed').rglob('manifest.json')])
-    report(f'what-if with {runs} runs', shared / (runs * one), 0.4)
+    check_gain('what-if', scenario(SHORT), tmp_path, 0.4, what_if=True)
