@@ -120,8 +120,8 @@ class Settings:
     failover : time
         Time until a server's crash is detected and a replica takes over.
     overlay : overlay
-        Graph that defines each peer's neighbors. By default, peers are neighbors if a network link
-        connects them.
+        Graph that defines each peer's neighbors. By default, peers are neighbors if they are linked
+        directly or only through switches, so a star gives the complete graph.
     redraw_every : int
         Number of rounds after which the overlay is rebuilt: a random graph is resampled, and in any
         other graph the peers are shuffled. By default the overlay never changes.
