@@ -6,6 +6,8 @@ critical path, and `retiming` estimates how long a round would take without some
 one. `work` recognizes rounds that are longer because they hold more samples. `plans` reads the
 breakdowns that parallel plans store. `limits` has the results for a report's table.
 
+The table, the sentence, the figure and the player all use that one path.
+
 Asynchronous runs, outages and very large or untypical first rounds are not retimed. Their estimate
 uses the remaining path and the loads of links and devices. If a worker computes while it
 communicates, that path follows the exchange for which the worker later waits. If no cause or pair

@@ -40,7 +40,7 @@ def limited_by(group: Group, by: str) -> str:
         return _largest_parts(group)
     if (split := split_rounds(group, by)) is None:
         return ''
-    causes = tuple(sorted(bottlenecks(split), key=lambda cause: -split.shown_fractions[cause]))
+    causes = tuple(sorted(bottlenecks(split), key=lambda cause: -saving(cause, split)))
     if causes == ('compute',) and bubble_fraction(split) >= _DOMINANT:
         return plans.NOUNS['bubble']
     if len(causes) == 1 and (second := _second_cause(causes[0], split)):

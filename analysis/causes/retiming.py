@@ -43,7 +43,7 @@ class _Node(NamedTuple):
         return self.transmission * (1 - self.other_jobs if 'other_job' in removed else 1)
 
     def delay(self, removed: Collection[str]) -> float:
-        if self.is_paced and 'latency' not in removed:
+        if self.is_paced and 'window' not in removed:
             removed = {*removed} - {'bandwidth'}
         return sum([time for cause, time in self.delays.items() if cause not in removed])
 
@@ -279,7 +279,7 @@ class Retiming:
                 until = task.end - task.flight if task.link == NO_LINK else task.flowing
                 delays = causes.of_task(task, task.start, until)
                 node = _Node(
-                    delays, task.link, transmissions[place], task.is_paced, task.other_jobs
+                    delays, task.link, transmissions[place], task.paced > 0, task.other_jobs
                 )
                 indices[place] = dependencies.start(task, node)
             elif event == _DEPARTURE:

@@ -6,8 +6,11 @@ from collections.abc import Sequence
 from itertools import combinations
 from typing import Final
 
-from bosphorus.analysis.causes.attribution import CAUSES
+import pyarrow.compute as pc
+
+from bosphorus.analysis.causes.attribution import CAUSES, with_included
 from bosphorus.analysis.causes.split import Split
+from bosphorus.analysis.reading.load import Run
 
 _REQUIRED: Final = 0.45  # a third, and a margin for the error of the estimate
 _REQUIRED_OF_BOUND: Final = 0.5  # a bound misses new waits, such as those for a busy peer
@@ -18,6 +21,7 @@ _BOUND_ERROR: Final = 0.2
 _LARGE_SAVING: Final = 0.35  # of a round, from which a part of the bottleneck is named too
 _CLOSE_BEHIND: Final = 0.15  # of a round; a hidden cause that takes over so soon is a limit too
 _VISIBLE: Final = 0.1  # of the gap, below which a cause counts as absent from the path
+_ALL: Final = 0.95  # of a round
 
 
 def main_causes(slower: Split, faster: Split | None = None) -> tuple[str, ...]:
@@ -80,11 +84,21 @@ def _outages_may_suffice(slower: Split, faster: Split) -> bool:
 def bottlenecks(split: Split) -> tuple[str, ...]:
     """Return the main causes of a round, without one that is hidden far behind the other."""
     causes = main_causes(split)
-    if len(causes) < 2:
+    if len(causes) == 1:
         return causes
+    # A round that is all computing has that cause, whatever would limit it next. Messages for which
+    # no worker waits never would.
+    is_computing = sum(split.fractions[cause] for cause in with_included(['compute'])) >= _ALL
+    if is_computing and (not causes or all(_never_waits(run.run) for run, _ in split.traced)):
+        return ('compute',)
     exposed = tuple(cause for cause in causes if saving(cause, split) >= _RETIMING_ERROR)
-    is_close = len(exposed) == 1 and saving(exposed[0], split) < _CLOSE_BEHIND
+    is_close = len(exposed) < 2 and all(saving(c, split) < _CLOSE_BEHIND for c in exposed)
     return causes if is_close else exposed
+
+
+def _never_waits(run: Run) -> bool:
+    waits = run.arrays('spans', ['device'], pc.field('activity') == 'wait')
+    return bool(run.manifest.get('asynchronous')) and not len(waits['device'])
 
 
 def saving(cause: str, split: Split) -> float:

@@ -33,7 +33,7 @@ def _seconds_by_cause(run: Run) -> dict[str, float]:
     [alone] = group([run])
     plan = run.summary.get('parallelism') or {}
     if plan.get('workers') != 1 and (split := split_rounds(alone)):
-        return {cause: split.seconds * float(part) for cause, part in split.shown_fractions.items()}
+        return {cause: split.seconds * float(part) for cause, part in split.fractions.items()}
     if not plan:
         return {}
     step, total = plans.break_down_step(alone), value_of('time_per_round', run)

@@ -30,16 +30,14 @@ CALL_PARTS: Final = {'transfer': 'fullest link transmits', 'wait': 'latency and 
 
 _ROOM_FOR_LABELS = 1.25  # length of the axis, relative to the longest bar
 _ON_COLOUR = {'wait': INK, 'other': INK} | dict.fromkeys(
-    ['transfer', 'reduce', 'latency'], '#101114'
+    ['transfer', 'reduce', 'latency', 'window'], '#101114'
 )
 
 
 def cause_bars(ax: Axes, splits: Sequence[Split], *, to_target: bool) -> Axes:
     """Plot the time of a round by cause, or with *to_target* that of all rounds to the target."""
     parts = {
-        split.group: {
-            CAUSES[key].color: part for key, part in split.shown_fractions.items() if part
-        }
+        split.group: {CAUSES[key].color: part for key, part in split.fractions.items() if part}
         for split in splits
     }
     durations = [split.total_seconds if to_target else split.seconds for split in splits]

@@ -10,12 +10,14 @@ import pandas as pd
 import pyarrow.compute as pc
 
 from bosphorus.analysis.metrics import whole
+from bosphorus.analysis.metrics.activity import hosts_with_role
+from bosphorus.analysis.metrics.cache import once
 from bosphorus.analysis.metrics.critical import is_traceable, trace_back
 from bosphorus.analysis.metrics.tasks import ROUNDING, Tasks
 from bosphorus.analysis.reading.load import Run
 
 _SLOW: Final = 1.5  # ratio to the median worker's compute time; jitter alone stays below it
-_HOLDING: Final = ('compute', 'aggregate', 'down')  # a reduction is too short to be read
+_WORK: Final = ('compute', 'aggregate')  # a reduction is too short to be read
 
 
 def waits(run: Run, since: int, until: int) -> list[dict[str, Any]]:
@@ -36,7 +38,7 @@ def waits(run: Run, since: int, until: int) -> list[dict[str, Any]]:
         if wait['device'] in arrivals:
             wait.update(_awaited(wait, arrivals[wait['device']]))
         if tasks is not None and 'sender' in wait:
-            wait['holders'] = _holders(tasks, wait, since, until)
+            wait['holders'] = _holders(run, tasks, wait, since, until)
     return rows
 
 
@@ -93,14 +95,30 @@ def _awaited(wait: dict[str, Any], arrivals: dict[str, np.ndarray]) -> dict[str,
     return {'count': count, 'kind': str(kind), 'sender': int(arrivals['source'][last])}
 
 
-def _holders(tasks: Tasks, wait: dict[str, Any], since: int, until: int) -> list[list[Any]]:
+def _holders(
+    run: Run, tasks: Tasks, wait: dict[str, Any], since: int, until: int
+) -> list[list[Any]]:
     start, device = max(since, wait['start']), wait['device']
-    path = trace_back(tasks, start, wait['end'], device, follows_links=False)
+    path = trace_back(tasks, start, wait['end'], device)
     # Work before an unexplained gap, such as a timer, did not delay what followed.
     unbroken = takewhile(lambda s: s.activity != 'wait' or s.end - s.start <= ROUNDING, path)
     return [
-        [segment.start, segment.end, segment.task.target, segment.activity]
+        [segment.start, segment.end, task.target, segment.activity]
         for segment in unbroken
-        if segment.task is not None and segment.task.target != device
-        if segment.activity in _HOLDING and segment.start <= until
+        if (task := segment.task) is not None and task.target != device and segment.start <= until
+        if segment.activity == 'down' or (task.operation, task.step, task.target) in _delays(run)
     ]
+
+
+@once
+def _delays(run: Run) -> set[tuple[str, int, int]]:
+    """Return the operation, step and device of the work that can hold up other nodes.
+
+    A worker that is as fast as any other in its step is on the path only by a tie.
+    """
+    spans = run.table('spans', where=pc.field('activity').isin(_WORK))
+    keys = [spans[name] for name in ('operation', 'step', 'device')]
+    durations = (spans['end_ns'] - spans['start_ns']).groupby(keys, observed=True).mean()
+    fastest = durations.groupby(['operation', 'step'], observed=True).transform('min')
+    is_worker = durations.index.isin(hosts_with_role(run, 'worker'), level='device')
+    return set(durations.index[~is_worker | (durations > fastest + ROUNDING)])

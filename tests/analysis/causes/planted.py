@@ -100,6 +100,7 @@ NOUNS = {
     'stages': r'unequal stages|overloaded stage',
     'bandwidth': r'bandwidth|\blinks?\b|the network',
     'latency': r'latency',
+    'window': r'window',
     'outage': r'outage|failures|downtime',
     'timeout': r'fixed delays',
     'compression': r'compression',
@@ -146,6 +147,8 @@ class Cell(NamedTuple):
         cause = (PLANTS | FURTHER_PLANTS)[self.plant]
         if cause == 'outage':
             return {cause, 'timeout'}  # the survivors wait for their timeout
+        if cause == 'latency' and CLUSTERS[self.cluster][1] == 'tcp' and not self.is_plan:
+            return {cause, 'window'}  # a connection sends one window per round trip
         # A plan has one word for the latency and the bandwidth of each of its dimensions.
         return {'communication'} if self.is_plan and cause != 'slow' else {cause}
 

@@ -52,7 +52,8 @@ def test_a_launch_lasts_from_the_last_entry_to_the_first_message(tmp_path):
     [
         nodes(8, 'H100'),  # the NVSwitch sums, at a fraction of the link rate
         nodes(256, gpus_per_node=4),  # a tree, which stalls
-        {'topology': {'star': {'workers': 8}}, 'device': 'A100'},  # only `auto` pays the efficiency
+        # Only `auto` pays the efficiency.
+        {'topology': {'star': {'workers': 8}}, 'device': 'A100', 'transport': 'ideal'},
     ],
 )
 def test_the_bandwidth_of_auto_is_what_faster_links_save(tmp_path, cluster):
@@ -86,31 +87,44 @@ def test_an_earlier_run_with_auto_gets_no_cause(tmp_path):
 
 @pytest.mark.parametrize(
     ('training', 'bandwidth'),
-    [('ddp', '2.5 Gb/s'), ('ddp', '10 Gb/s'), ({'gossip': {'overlay': 'ring'}}, '3.5 Gb/s')],
+    [
+        ('ddp', '2.5 Gb/s'),
+        ('ddp', '10 Gb/s'),
+        ({'gossip': {'overlay': 'ring'}}, '3.5 Gb/s'),
+        ({'gossip': {'overlay': 'ring'}}, '100 Gb/s'),
+    ],
 )
-def test_computing_counts_in_full_under_overlap(tmp_path, training, bandwidth):
-    results = simulate(
-        tmp_path, star(4, bandwidth), learning=RESNET, training=training, stop={'rounds': 5}
-    )
+def test_computing_under_overlap_counts_as_far_as_faster_devices_save_it(
+    tmp_path, training, bandwidth
+):
+    def run(speed):
+        cluster = star(4, bandwidth, scale={'speed': speed}, transport='ideal')
+        return simulate(tmp_path, cluster, learning=RESNET, training=training, stop={'rounds': 5})
+
+    results, faster = run(1), run(1.01)
     seconds = causes(results)
-    assert seconds['compute'] == pytest.approx(STEP, rel=0.01)
+    saved = sum(seconds.values()) - sum(causes(faster).values())
+    assert seconds.get('compute', 0) == pytest.approx(101 * saved, abs=0.02 * STEP)
     assert sum(seconds.values()) == pytest.approx(
         results.totals()['simulated_seconds'][0] / 5, rel=0.05
     )
 
 
-def test_computing_counts_in_full_after_a_slow_start(tmp_path):
+def test_a_slow_start_does_not_change_the_parts_of_later_rounds(tmp_path):
     cluster = star(4, transport='tcp', link={'bandwidth': '10 Gb/s', 'latency': '50 ms'})
-    results = simulate(tmp_path, cluster, learning=RESNET, training='ddp', stop={'rounds': 5})
+    results = simulate(
+        tmp_path, cluster, learning=RESNET, training='all_reduce', stop={'rounds': 5}
+    )
     assert causes(results)['compute'] == pytest.approx(STEP, rel=0.01)
 
 
-def test_a_slow_worker_counts_in_full_under_overlap(tmp_path):
-    cluster = star(4, '1 Gb/s', stragglers=SLOW_GPU)
-    seconds = causes(
-        simulate(tmp_path, cluster, learning=RESNET, training='ddp', stop={'rounds': 5})
+def test_a_slow_worker_under_overlap_counts_as_much_as_its_removal_saves(tmp_path):
+    seconds, healthy = (
+        causes(simulate(tmp_path, cluster, learning=RESNET, training='ddp', stop={'rounds': 5}))
+        for cluster in (star(4, '1 Gb/s', stragglers=SLOW_GPU), star(4, '1 Gb/s'))
     )
-    assert [seconds['compute'], seconds['straggler']] == pytest.approx([STEP, 2 * STEP], rel=0.02)
+    saved = sum(seconds.values()) - sum(healthy.values())
+    assert seconds['straggler'] == pytest.approx(saved, rel=0.02)
 
 
 @pytest.mark.parametrize('training', ['all_reduce', 'ddp'])

@@ -23,7 +23,7 @@ from bosphorus.analysis.report.study import Study
 from bosphorus.analysis.report.summary.causes.cause import cause_sentence
 from bosphorus.analysis.report.summary.headline import headline
 from bosphorus.analysis.values.totals import totals
-from bosphorus.plugin import RoundOptions, Server, federated
+from bosphorus.plugin import RoundOptions, Server, algorithm, federated
 from tests.analysis.report.sentences import disagreements
 
 RING_AND_SERVER = {'ring': {'training': 'all_reduce'}, 'server': {}}
@@ -174,7 +174,7 @@ def test_the_gain_of_asynchronous_gossip_from_faster_devices_matches_a_rerun(
 
     group = run(STEP)
     split, faster = split_rounds(group), split_rounds(run(STEP / 100))
-    assert split.fractions['compute'] > 0.5
+    assert split.seconds < 2 * STEP  # the workers compute for most of the time
     assert saving('compute', split) == pytest.approx(1 - faster.seconds / split.seconds, abs=0.15)
     assert limited_by(group, 'time_per_round') == limit
 
@@ -642,11 +642,57 @@ def test_a_final_stall_is_not_blamed_on_the_earlier_rounds(simulate):
     assert sentence(simulate(stop={'time': '50 ms'}, cluster={'faults': [fault]})) == ''
 
 
-def test_the_round_trips_of_tcp_count_as_latency(simulate):
-    large = {'simulate_as': {'parameters': 10**6, 'flops': '1 Mflop'}}
-    study = simulate(latency='20 ms', cluster={'transport': 'tcp'}, learning=LEARNING | large)
-    assert split_rounds(study.groups[0]).seconds > 2 * 0.08  # twice the latency of four hops
+def test_the_round_trips_that_tcp_adds_count_as_its_window(simulate):
+    def run(transport):
+        large = {'simulate_as': {'parameters': 10**6, 'flops': '1 Mflop'}}
+        return simulate(
+            latency='20 ms', cluster={'transport': transport}, learning=LEARNING | large
+        )
+
+    study, unlimited = run('tcp'), run('ideal')
+    assert seconds(study.groups[0], 'latency') == pytest.approx(0.08, rel=0.01)  # four hops
+    assert saving('window', split_rounds(study.groups[0])) == pytest.approx(
+        1 - split_rounds(unlimited.groups[0]).seconds / split_rounds(study.groups[0]).seconds,
+        abs=0.05,
+    )
+    assert sentence(study).endswith("because of TCP's window.")
+    assert sentence(unlimited).endswith('because of latency.')
+
+
+def test_jitter_under_tcp_is_not_called_its_window(simulate):
+    link = {'bandwidth': '1 Gb/s', 'latency': '50 us', 'jitter': {'exponential': {'mean': '5 ms'}}}
+    study = simulate(cluster={'transport': 'tcp', 'link': link})
     assert sentence(study).endswith('because of latency.')
+
+
+@pytest.mark.parametrize('bandwidth', ['100 kb/s', '700 kb/s'], ids=['backlog', 'nearly full'])
+def test_peers_that_never_wait_are_limited_by_computing(simulate, bandwidth):
+    @algorithm(asynchronous=True)
+    def wait_free(node):
+        for _ in node.rounds():
+            trained = yield node.train(node.model)
+            node.send(
+                node.rng('peers').choice(node.others, 3, replace=False).tolist(), model=trained
+            )
+            newest = {message.source: message for message in node.arrived('model')}
+            node.model = (yield node.aggregate(newest.values(), own=trained)) if newest else trained
+
+    cluster = {'topology': {'star': {'workers': 8}}, 'device': {'step_time': '100 ms'}}
+    study = simulate(bandwidth, cluster=cluster, training=wait_free, stop={'rounds': 30})
+    assert sentence(study) == 'A round takes 100 ms, largely because of computing.'
+
+
+@pytest.mark.parametrize(('lr', 'is_explained'), [(0.3, True), (0.0003, False)])
+def test_longer_rounds_explain_a_miss_only_if_they_learn_about_as_much(simulate, lr, is_explained):
+    slow = {'cluster': slow_worker(4), 'learning': {'optimizer': {'sgd': {'lr': lr}}}}
+    study = simulate(
+        stop={'time': '40 ms'},
+        evaluate={'every': '1 round', 'target': 0.85},
+        compare={'by': 'time_to_target'},
+        variants={'fast': {}, 'slow': slow},
+    )
+    assert [bool(run.summary['time_to_target']) for run in study.runs] == [True, False]
+    assert ('because of slow worker 0' in cause_sentence(study).striptags()) == is_explained
 
 
 def test_the_rounds_to_the_target_agree_with_the_totals(simulate):

@@ -261,7 +261,7 @@ def test_the_crossing_of_two_collectives_has_its_closed_form(run, by, key, value
     assert crossing.at == pytest.approx(expected, rel=0.01)
 
 
-def test_time_under_the_tcp_window_is_drawn_as_latency_because_bandwidth_does_not_help(run):
+def test_time_under_the_tcp_window_is_drawn_as_the_window_because_bandwidth_does_not_help(run):
     sites = {'sites': 2, 'gpus_per_site': 4, 'gpus_per_node': 1, 'wan_latency': '20 ms'}
     study = run(
         RING,
@@ -273,7 +273,7 @@ def test_time_under_the_tcp_window_is_drawn_as_latency_because_bandwidth_does_no
     [figure] = [figure for figure in details(study)['Time'] if figure.key == 'path']
     slow, fast = figure.panels[0].draw.keywords['splits']
     assert fast.seconds > 0.9 * slow.seconds
-    assert slow.shown_fractions['bandwidth'] < 0.1 < 0.8 < slow.shown_fractions['latency']
+    assert slow.fractions['bandwidth'] < 0.1 < 0.5 < slow.fractions['window']
 
 
 def test_seeds_that_agree_on_a_latency_give_a_narrow_interval(run):

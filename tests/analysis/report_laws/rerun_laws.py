@@ -5,11 +5,15 @@ import html
 import json
 import random
 import re
+from collections import Counter
 from dataclasses import replace
 
 import numpy as np
 from ruamel.yaml import YAML
 
+from bosphorus.analysis.causes.attribution import CAUSES
+from bosphorus.analysis.causes.split import split_rounds
+from bosphorus.analysis.player.waits import waits
 from tests.analysis.report.sweep_laws import NAME
 from tests.analysis.report_laws.screen import Screen, simulate
 from tests.analysis.report_laws.studies import COSTS, Variant
@@ -93,6 +97,37 @@ def halving_the_limit_shortens_the_round(screen, seed):
     if overrides := shrink_cause(screen.cell(name, 'limited by'), screen.settings, 2):
         before, after = round_times(screen, name, overrides)
         assert after < 0.87 * before, (name, after / before)
+
+
+def shrinking_a_fifth_of_the_bar_shortens_the_round(screen, seed):
+    study = screen.results._study()
+    group = random.Random(seed).choice(study.groups)
+    if split := split_rounds(group, screen.by):
+        large = [CAUSES[cause].label for cause, part in split.fractions.items() if part >= 0.2]
+        for cause in large:
+            assert_helps(screen, group.first.variant, cause)
+
+
+def shrinking_what_holds_up_the_player_shortens_the_round(screen, seed):
+    settings, name = screen.settings, random.Random(seed).choice([*screen.runs])
+    run = screen.runs[name][0]
+    duration = round(1e9 * run.summary.get('simulated_seconds', 0))
+    blamed = Counter()
+    for wait in waits(run, 0, duration):
+        for start, end, holder, activity in wait.get('holders', ()):
+            cause = 'slow worker' if holder < settings.workers else 'aggregation'
+            blamed[wait['device'], 'outage' if activity == 'down' else cause] += end - start
+    if settings.swept or settings.is_skewed:  # a shard that is smaller than a batch is faster
+        return
+    assert settings.stragglers or all(cause != 'slow worker' for _, cause in blamed)
+    for cause in {cause for (_, cause), time in blamed.items() if time >= 0.2 * duration}:
+        assert_helps(screen, name, cause)
+
+
+def assert_helps(screen, name, cause):
+    if overrides := shrink_cause(cause, screen.settings, 2):
+        before, after = round_times(screen, name, overrides)
+        assert after < 0.999 * before, (name, cause, after / before)
 
 
 def attacks_are_blamed_only_with_a_control(screen, _):
@@ -213,6 +248,8 @@ RERUN_LAWS = (
     zero_attackers_change_nothing,
     removing_the_cause_closes_the_gap,
     halving_the_limit_shortens_the_round,
+    shrinking_a_fifth_of_the_bar_shortens_the_round,
+    shrinking_what_holds_up_the_player_shortens_the_round,
     attacks_are_blamed_only_with_a_control,
     following_the_advice_removes_it,
     winner_survives_an_irrelevant_change,

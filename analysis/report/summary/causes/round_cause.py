@@ -7,10 +7,11 @@ A gap has several wordings, the longest first.
 from __future__ import annotations
 
 from collections.abc import Sequence
-from math import isclose
+from math import inf, isclose
 from typing import Final
 
 import numpy as np
+import pandas as pd
 
 from bosphorus.analysis.arrangement.groups import Group
 from bosphorus.analysis.causes.places import describe_cause
@@ -23,7 +24,7 @@ from bosphorus.analysis.causes.work import (
     is_due_to_work,
     work_ratio,
 )
-from bosphorus.analysis.metrics.curves import round_ends
+from bosphorus.analysis.metrics.curves import curve, round_ends
 from bosphorus.analysis.ranking.measures import Criterion
 from bosphorus.analysis.ranking.significance import ALPHA
 from bosphorus.analysis.ranking.statistics import student_p_value
@@ -84,7 +85,8 @@ def explain_gap(criterion: Criterion, pair: Comparison, names: Sequence[Phrase])
         ]
     if isclose(ahead.seconds, behind.seconds, rel_tol=SAME_TIME):
         return [] if is_miss else _equal_rounds(ahead, behind, names)
-    if not (is_lead or is_miss) or behind.seconds < ahead.seconds:
+    slowdown = behind.seconds / ahead.seconds
+    if not (is_lead or is_miss) or slowdown < (_extra_rounds(criterion, pair) if is_miss else 1):
         return []
     unit, reason = _unit(behind), _supported_reason(pair, behind, ahead)
     durations = _duration(criterion, behind), names[1], _duration(criterion, ahead), names[0]
@@ -143,6 +145,21 @@ def _rounds_decide(criterion: Criterion, ahead: Split, behind: Split) -> bool:
     differ = format_count(ahead.rounds) != format_count(behind.rounds)
     is_larger = behind.rounds / ahead.rounds > max(1.0, behind.seconds / ahead.seconds)
     return criterion.measure.timing == 'total' and differ and is_larger
+
+
+def _extra_rounds(criterion: Criterion, pair: Comparison) -> float:
+    """Return the rounds of a group that missed the target, relative to the leader's for its score.
+
+    The result is at least 1, and infinite if the curves do not show it.
+    """
+    target, column = criterion.target, criterion.target_curve
+    leaders, rivals = ([curve(run) for run in group.runs] for group in pair.groups)
+    if target is None or not all(column in records for records in (*leaders, *rivals)):
+        return inf
+    last = pd.DataFrame([records.dropna(subset=column).iloc[-1] for records in rivals]).mean()
+    is_met = target._replace(value=last[column]).is_met
+    needed = np.mean([records['rounds'][records[column].map(is_met)].min() for records in leaders])
+    return float(max(1.0, last['rounds'] / max(1.0, needed)))
 
 
 def _equal_rounds(ahead: Split, behind: Split, names: Sequence[Phrase]) -> list[Phrase]:

@@ -65,8 +65,7 @@ def test_a_run_with_faults_and_without_traces_gets_no_advice(tmp_path):
 )
 def test_faster_links_are_not_advised_if_they_save_little(tmp_path, settings):
     before, text = simulate(tmp_path / 'before', settings)
-    assert 'would help little' in text
-    assert 'Faster links' not in text
+    assert 'would help' not in text
     after, _ = simulate(tmp_path / 'after', settings | REMEDIES['Faster links'])
     assert after > 0.9 * before
 
@@ -83,7 +82,8 @@ def test_slow_start_counts_as_sending(tmp_path):
     assert 'limited by slow start' in text
 
 
-SPLIT_MODELS = {
+SYSTEMS = {
+    'all-reduce': {'training': 'all_reduce', 'stop': {'rounds': 3}},
     'plan': {'stop': {'steps': 2}, 'parallelism': {'pipeline': 2, 'global_batch_size': 16}},
     'pipeline': {
         'learning': {'simulate_as': 'gpt2', 'batch_size': 16},
@@ -92,14 +92,14 @@ SPLIT_MODELS = {
 }
 
 
-@pytest.mark.parametrize('system', SPLIT_MODELS)
-def test_the_first_screen_names_a_default_window_that_slows_a_split_model(tmp_path, system):
+@pytest.mark.parametrize('system', SYSTEMS)
+def test_the_first_screen_names_a_default_window_that_slows_training(tmp_path, system):
     def simulate_sites(name, latency='30 ms', **cluster):
         sites = {'sites': 2, 'gpus_per_site': 1, 'wan_bandwidth': '10 Gb/s', 'wan_latency': latency}
         scenario = {
             'cluster': {'topology': {'multi_site': sites}, 'device': 'a100_80gb', **cluster},
             'learning': {'simulate_as': 'gpt2'},
-            **SPLIT_MODELS[system],
+            **SYSTEMS[system],
         }
         results = bosphorus.run(scenario, out=tmp_path / name, progress=False)
         text = notice_lines(Study.of(Loaded(results.runs, ()))).striptags()
