@@ -26,6 +26,7 @@ class Rounds(Tally):
     FAILED_AT_CLOUD = auto()
     FAILED_AT_DEADLINE = auto()
     FAILED_WITH_MINIMUM = auto()  # while `min_clients` was set
+    USED_LATE = auto()  # updates that a program took from earlier rounds
     BELOW_THRESHOLD = auto()  # failed, because the secure sum could not be unmasked
     SMALL = auto()
     SMALL_PRIVATE = auto()  # under `privacy`, which rejects `min_clients`
@@ -77,6 +78,8 @@ def _are_mostly_lost(tallies: Mapping[Hashable, float]) -> bool:
 
 def _warn_of_failed_rounds(tallies: Mapping[Hashable, float]) -> None:
     """Warn about rounds that had too few updates to aggregate."""
+    if tallies[Rounds.USED_LATE] and tallies[Rounds.FAILED_AT_DEADLINE] == tallies[Rounds.FAILED]:
+        return  # the updates of such rounds count in later ones
     if _are_mostly_lost(tallies):
         remedy = f'The network lost models or updates. {RESEND_ADVICE}'
     elif tallies[Rounds.BELOW_THRESHOLD]:

@@ -94,6 +94,7 @@ class Server:
         self.expected_size = options.expected_size(len(self.pool.ids))
         self._has_all_clients = len(self.pool.ids) == len(node.workers)
         self._round = 0  # of the latest `collect`
+        self._failure: dict[Rounds, bool] = {}  # the tallies of that `collect`, if it failed
         counters_of(node).selects_per_round = True
         node.count('failed_rounds', 0)
         if options.over_selection > 1:
@@ -122,6 +123,7 @@ class Server:
             )
         node = self._node
         pool = self.pool
+        self._failure = {}
         if self._round != node.round:
             self._round = node.round
             pool.late.clear()
@@ -160,7 +162,12 @@ class Server:
         ]
         self.pool.late.clear()
         limit = inf if max_staleness is None else max_staleness
-        return self._use([update for update in late if update.staleness <= limit])
+        late = [update for update in late if update.staleness <= limit]
+        self._node.tally(Rounds.USED_LATE, len(late))
+        if late and self._failure:  # the round has updates after all
+            self._count_failure(-1)
+            self._failure = {}
+        return self._use(late)
 
     def _use(self, updates: list[Message]) -> list[Message]:
         self.pool.use(updates)
@@ -218,12 +225,19 @@ class Server:
         return len(self.pool.available()) >= self._min_available
 
     def _fail_round(self, *, by_deadline: bool = False) -> None:
-        self._node.count('failed_rounds')
-        self._node.tally(Rounds.FAILED if self._has_all_clients else Rounds.FAILED_AT_EDGES)
-        self._node.tally(Rounds.FAILED_AT_DEADLINE, by_deadline)
-        self._node.tally(Rounds.FAILED_WITH_MINIMUM, self._options.min_clients > 1)
+        self._failure = {
+            Rounds.FAILED if self._has_all_clients else Rounds.FAILED_AT_EDGES: True,
+            Rounds.FAILED_AT_DEADLINE: by_deadline,
+            Rounds.FAILED_WITH_MINIMUM: self._options.min_clients > 1,
+        }
+        self._count_failure(1)
         if self._has_all_clients and (waits := experiment_of(self._node).round_waits):
             waits.fail_round()
+
+    def _count_failure(self, amount: int) -> None:
+        self._node.count('failed_rounds', amount)
+        for name, applies in self._failure.items():
+            self._node.tally(name, amount * applies)
 
     def _count_round(self, used: int, selected: int, unavailable: float) -> None:
         """Count a round in which the fraction *unavailable* of the clients was offline or busy."""

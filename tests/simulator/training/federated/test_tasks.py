@@ -60,6 +60,22 @@ def with_late_updates(node, options):
             node.apply((yield server.average(updates)))
 
 
+def test_a_round_that_uses_only_late_updates_has_not_failed(tmp_path):
+    scenario = {
+        'stop': {'rounds': 10},
+        'cluster': {
+            'topology': {'star': {'clients': 4, 'servers': 1}},
+            'device': {'step_time': '1 s'},
+        },
+        'learning': {'data': 'iris', 'model': 'linear', 'optimizer': 'sgd', 'batch_size': 4},
+        'training': {'with_late_updates': {'deadline': '0.7 s', 'local_steps': 1}},
+    }
+    [run] = bosphorus.run(scenario, out=tmp_path, plugins=[with_late_updates], progress=False).runs
+    assert run.summary['used_updates'] == 20
+    assert run.summary['failed_rounds'] == 1  # no update can arrive in the first round
+    assert 'empty_rounds' not in run.summary.get('warning_kinds', ())
+
+
 def loop_of_rounds(max_staleness):
     loop = Loop()
     for round_ in range(1, ROUNDS + 1):
