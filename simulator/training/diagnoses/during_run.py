@@ -78,7 +78,11 @@ class Diagnoses:
     def _behavior_warnings(self) -> Iterator[str]:
         runtime = self._runtime
         yield from behavior_warnings(
-            runtime.settings, runtime.usage, runtime.summary.counters, runtime.channel.ratios()
+            runtime.settings,
+            runtime.usage,
+            runtime.summary.counters,
+            runtime.channel.ratios(),
+            is_custom=runtime.experiment.has_custom_programs,
         )
         yield from traffic_warnings(runtime.settings, runtime.channel)
 

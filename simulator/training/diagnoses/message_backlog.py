@@ -64,10 +64,12 @@ class MessageBacklog(Monitor):
         size, age = self._in_transit()
         total = size + board.cluster.fabric.totals['bytes']
         if size > MIN_GROWTH * earlier[-1] and size - earlier[-1] > BACKLOG * total / board.rounds:
+            remedy = 'Send less, or use faster links.'
+            if self._runtime.experiment.has_custom_programs:
+                remedy = 'Send less, wait with `yield node.send(...)`, or `cancel` outdated sends.'
             yield Diagnostic(
                 f'Nodes sent faster than their links delivered: {size / total:.0%} of the bytes '
-                f'were still in transit at the end, for up to {age:.3g} s. {CONSEQUENCE} '
-                'Send less, wait with `yield node.send(...)`, or `cancel` outdated sends.',
+                f'were still in transit at the end, for up to {age:.3g} s. {CONSEQUENCE} {remedy}',
                 'assumption_violated',
             )
 

@@ -28,6 +28,10 @@ NO_ROUNDS = (
     'No round was completed, so no trained model was evaluated. Use `for _ in '
     'node.rounds():` in a program, or call `node.finish()` or `node.updated()`.'
 )
+WAIT_FOR_SENDERS = (
+    'On both nodes, wait with `node.collect(kind, senders=...)`, which gives a waiting sender more '
+    'time. In a hierarchy, you can instead give each level a longer timeout than the one below it.'
+)
 
 BYPASSED = {
     'aggregation': (
@@ -205,18 +209,22 @@ def bypassed_feedback(settings: Settings, hosts: Collection[str], vectors: str) 
 
 
 def behavior_warnings(
-    settings: Settings, usage: Usage, counters: Counters, ratios: Mapping[str, float]
+    settings: Settings,
+    usage: Usage,
+    counters: Counters,
+    ratios: Mapping[str, float],
+    *,
+    is_custom: bool,
 ) -> Iterator[str]:
     """Yield warnings about behavior that is probably unintended."""
     timeout = counters.expired_timeout or settings.timeout
     # No timeout is long enough for a message that never arrives.
     is_loss = 2 * counters.lost_messages > counters.timed_out_senders > 0
     if counters.spread_timeouts > MAX_LATE_EXCUSES * counters.collects:
+        remedy = WAIT_FOR_SENDERS if is_custom else 'Increase `timeout`.'
         yield Diagnostic(
             f'{counters.spread_timeouts:,} times, a message missed a timeout although its sender '
-            'was only waiting for its own timeout to end. On both nodes, wait with '
-            '`node.collect(kind, senders=...)`, which gives a waiting sender more time. In a '
-            'hierarchy, you can instead give each level a longer timeout than the one below it.',
+            f'was only waiting for its own timeout to end. {remedy}',
             'short_timeout',
         )
     elif timeout is not None and 2 * counters.empty_collects > counters.collects and not is_loss:

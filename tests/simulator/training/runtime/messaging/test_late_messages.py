@@ -64,7 +64,18 @@ def test_a_run_warns_if_a_timeout_spreads(simulate, root, middle, root_timeout, 
     crash = {'crash': {'devices': 2, 'at': '0 s'}}
     _, said = simulate(algorithm(program), workers=3, rounds=1, faults=[crash])
     assert arrived == [not is_missed]
-    assert (SPREAD in said) == is_missed
+    assert (SPREAD in said) == ('`node.collect(' in said) == is_missed
+
+
+def test_a_built_in_protocol_gets_advice_on_its_options_and_not_on_programs(simulate):
+    def run(timeout):
+        training = {'gossip': {'protocol': 'pairwise', 'timeout': timeout}}
+        return simulate(training, workers=6, rounds=20, device={'step_time': '2 ms'})[1]
+
+    said = run('3 ms')
+    assert f'{SPREAD} to end. Increase `timeout`.' in said
+    assert 'node.' not in said
+    assert SPREAD not in run('30 ms')
 
 
 def test_a_run_warns_if_a_timeout_spreads_through_requests(simulate):
