@@ -17,18 +17,20 @@ _DESCRIPTIONS: Final = {'digits': '8×8 digits'}  # otherwise it would be taken 
 
 
 def describe_setup(study: Study) -> str:
-    """Name the dataset, the model, the workers, the assumed network and the seeds."""
+    """Name the dataset, the model, the workers, their graph, the assumed network and the seeds."""
     runs = [group.first for group in study.groups]
     trained = [run for run in runs if at(run.scenario, 'learning.model')]
     data = _list_names(_component(at(run.scenario, 'learning.data')) for run in trained)
     model = _list_names(_component(at(run.scenario, 'learning.model')) for run in trained)
     simulated = _list_names(_simulated_name(run) for run in runs)
+    graph = _list_names(map(_default_graph, runs))
     sizes = [workers(run) for run in runs if run.rows('nodes')]
     parts = [
         data and f'data: {data}',
         model and f'model: {model}{_trained_parameters(trained)}',
         simulated and f'timed as {simulated}',
         _count_range(sizes, 'workers'),
+        graph and f'default graph: {graph}',
         describe_assumed(run.assumed for run in runs),
         _count_range([len({run.seed for run in group.runs}) for group in study.groups], 'seeds'),
     ]
@@ -43,6 +45,19 @@ def _component(choice: Any) -> str:
     if not isinstance(source, str):
         return _DESCRIPTIONS.get(name, name) or ''
     return PureWindowsPath(source).name  # it splits at both kinds of slash
+
+
+def _default_graph(run: Run) -> str:
+    """Describe the peers' graph if the scenario has no `overlay`. Only small graphs are stored."""
+    targets = [peers.split() for peers in at(run.manifest, 'overlay.targets') or ()]
+    training = run.scenario.get('training')
+    options = next(iter(training.values())) if isinstance(training, Mapping) else None
+    if not targets or at(options, 'overlay'):
+        return ''
+    degrees = [*map(len, targets)]
+    if min(degrees) == len(targets) - 1:
+        return 'complete (all peers are neighbors)'
+    return f'{_count_range(degrees, "neighbors")} per peer'
 
 
 def _simulated_name(run: Run) -> str:

@@ -61,6 +61,20 @@ def test_a_timing_only_study_names_no_dataset(tmp_path):
     assert describe_setup(results._study()) == expected
 
 
+@pytest.mark.parametrize(
+    ('topology', 'training', 'graph'),
+    [
+        ('star', 'gossip', 'complete (all peers are neighbors)'),
+        ('ring', 'gossip', '2 neighbors per peer'),
+        ('star', {'gossip': {'overlay': 'ring'}}, None),
+    ],
+)
+def test_the_setup_names_a_graph_that_the_scenario_leaves_open(tmp_path, topology, training, graph):
+    results = run(tmp_path, cluster={'topology': {topology: {'workers': 5}}}, training=training)
+    named = re.search('default graph: (.*?) ·', describe_setup(results._study()))
+    assert (named and named[1]) == graph
+
+
 def test_the_chart_is_open_under_the_table(html):
     between = html[html.index('</table>') : html.index('id="chart"')]
     assert re.findall('<details[^>]*>|<figure', between) == ['<details class="curves" open>']
