@@ -65,8 +65,9 @@ def value_range(study: Study, groups: Sequence[Group]) -> Answer | None:
 def _describe(criterion: Criterion, verdict: Verdict, max_tied: int) -> Answer:
     """Describe the first variant and its closest rivals."""
     first, second, *_ = verdict.order
+    shown = verdict.order if len(verdict.order) <= max_tied else verdict.order[:2]
     if verdict.winner and not criterion.format.look_equal(first, second):
-        return Answer(_lead(criterion, criterion.names.wins, first, second), [first, second])
+        return Answer(_lead(criterion, criterion.names.wins, shown), [first, second])
     alike = [group for group in verdict.tests if criterion.format.look_equal(first, group)]
     tests = {g: test for g, test in verdict.tests.items() if g in (*verdict.level, *alike)}
     if rivals := [group for group, test in tests.items() if test.limit][:1]:
@@ -86,7 +87,7 @@ def _describe(criterion: Criterion, verdict: Verdict, max_tied: int) -> Answer:
         return Answer(result, [first, *equal], doubt=UNTESTED if is_untested else EMPTY)
     if is_untested:
         claim = f'had the {criterion.names.superlative}'
-        return Answer(_lead(criterion, claim, first, second), [first, second], doubt=UNTESTED)
+        return Answer(_lead(criterion, claim, shown), [first, second], doubt=UNTESTED)
     rivals = [group for group in tests if not has_no_mean(criterion, group)] or [*tests]
     tied = [first, *rivals]
     if len(tied) > max_tied or any(has_no_mean(criterion, group) for group in tied):
@@ -94,13 +95,11 @@ def _describe(criterion: Criterion, verdict: Verdict, max_tied: int) -> Answer:
     return _tie(criterion, tied, verdict.order)
 
 
-def _lead(criterion: Criterion, claim: str, first: Group, second: Group) -> Phrase:
+def _lead(criterion: Criterion, claim: str, groups: Sequence[Group]) -> Phrase:
+    first, *others = groups
     result = compose('{} {}: {}', as_name(first), claim, placed_result(criterion, first))
-    if has_no_mean(criterion, second):
-        return result
-    return compose(
-        '{}, versus {} for {}', result, placed_result(criterion, second), as_name(second)
-    )
+    rivals = [group for group in others if not has_no_mean(criterion, group)]
+    return compose('{}, versus {}', result, _results(criterion, rivals)) if rivals else result
 
 
 def _tie(criterion: Criterion, tied: list[Group], order: Sequence[Group]) -> Answer:
@@ -127,10 +126,13 @@ def _counted_tie(criterion: Criterion, tied: list[Group]) -> Answer:
 
 def list_results(criterion: Criterion, groups: Sequence[Group]) -> Phrase:
     """Give the results of *groups* without ranking them."""
-    results = [
-        compose('{} for {}', placed_result(criterion, group), as_name(group)) for group in groups
-    ]
-    return compose('{} was {}', criterion.names.subject, join_list(results))
+    return compose('{} was {}', criterion.names.subject, _results(criterion, groups))
+
+
+def _results(criterion: Criterion, groups: Sequence[Group]) -> Phrase:
+    return join_list(
+        [compose('{} for {}', placed_result(criterion, g), as_name(g)) for g in groups]
+    )
 
 
 def _undecided(criterion: Criterion, groups: Sequence[Group]) -> Phrase:

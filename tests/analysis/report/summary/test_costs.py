@@ -61,13 +61,27 @@ def test_a_loss_that_exploded_does_not_win_because_its_rival_diverged(run):
         learning={'data': 'diabetes', 'model': 'linear'},
         training='all_reduce',
         variants={name: {'learning': {'optimizer': name}} for name in ('sgd', 'adam')},
-        vary={'learning.optimizer.lr': [0.1, 100], 'seed': [1, 2, 3, 4, 5]},
+        vary={'learning.optimizer.lr': [0.1, 30], 'seed': [1, 2, 3, 4, 5]},
     )
     last_cells = [
         line.rsplit('  ', 1)[-1] for line in re.findall('(?m)^(?:sgd|adam)  .*', repr(results))
     ]
     assert last_cells[0] == 'diverged'
-    assert re.match(r'\d,\d{3} ±', last_cells[1])  # without the winner's star
+    assert re.match(r'\d{3} ±', last_cells[1])  # without the winner's star
+
+
+def test_a_huge_final_loss_counts_as_diverged_and_does_not_hide_the_best_rate(run):
+    results = run(
+        stop={'rounds': 20},
+        cluster={'topology': {'star': {'workers': 4, 'servers': 1}}},
+        learning={'data': 'diabetes', 'model': 'linear', 'optimizer': 'sgd'},
+        variants={s: {'training': {'parameter_server': {'sync': s}}} for s in ('bsp', 'asp')},
+        vary={'learning.optimizer.lr': [0.001, 0.04, 1.0]},
+    )
+    losses = results.totals().groupby('learning.optimizer.lr', observed=True)['test_loss']
+    assert 1e6 < losses.min().max() <= losses.max().max() < float('inf')
+    assert results.headline.startswith('Every variant diverged at a learning rate of 1.0.')
+    assert f'learning rate of 0.04, final loss was {losses.min().min():.3f}' in results.headline
 
 
 def test_the_cause_names_a_swept_time_beside_the_duration_of_a_round(run):
@@ -111,7 +125,12 @@ def test_the_caveat_is_not_about_a_variant_that_the_answer_omits(run):
 
     results = run(
         stop={'epochs': 2},
-        variants={'a': variant(0.3, 'asp'), 'b': variant(0.2, 'asp'), 'c': variant(0.2, 'bsp')},
+        variants={
+            'a': variant(0.3, 'asp'),
+            'b': variant(0.2, 'asp'),
+            'c': variant(0.2, 'bsp'),
+            'd': variant(0.1, 'asp'),
+        },
         compare={'by': 'final_loss'},
     )
     study = results._study()

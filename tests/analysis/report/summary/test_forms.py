@@ -125,8 +125,8 @@ def test_only_the_most_frequent_winners_are_named(make_study):
 @pytest.mark.parametrize(
     ('cells', 'by', 'clause'),
     [
-        ('abc', 'final_accuracy', 'was 0.990 for a, 0.020 (accuracy 0.850) for b and 0.500 for c.'),
-        ('abc', 'attack_success_rate', 'Clean accuracy was 0.850 for b and 0.900 for c.'),
+        ('abc', 'final_accuracy', 'was 0.990 for a, 0.020 for b and 0.500 for c.'),
+        ('abc', 'attack_success_rate', 'Clean accuracy was 0.950 for a, 0.850 for b and 0.900'),
         ([('', 1), ('', 2), ('', 3)], 'final_accuracy', 'reached 0.990 at 1 worker.'),
     ],
 )

@@ -8,6 +8,7 @@ import pytest
 from scipy import stats
 
 import bosphorus
+from bosphorus.analysis.ranking.verdict import select_crossovers
 from bosphorus.analysis.reading.load import load
 from bosphorus.analysis.report.render.page import brief
 from bosphorus.analysis.report.study import Study
@@ -254,10 +255,13 @@ def test_a_miss_does_not_hide_that_the_baseline_was_overtaken(make_study):
     assert re.match('Star missed .* Ring led at 2 workers, and tree at 8', text_of(study))
 
 
-@pytest.mark.parametrize(('stopped', 'ending'), [(2.0, ', but was stopped after 2 s.'), (4.0, '.')])
+@pytest.mark.parametrize(
+    ('stopped', 'ending'), [(2.0, ', but was stopped after 2 s.'), (4.0, '3 s for tree.')]
+)
 def test_a_miss_that_had_less_time_than_the_runner_up_gives_its_limit(make_study, stopped, ending):
     study = make_study({'ring': FIVE, 'tree': times(3), 'star': NEVER}, stopped=stopped)
-    assert text_of(study).endswith(f'Star missed the target{ending}')
+    assert text_of(study).startswith('Star missed the target. Ring reached')
+    assert text_of(study).endswith(ending)
 
 
 @pytest.mark.parametrize(('attack', 'may_arrive'), [('none', True), ('sign_flip', False)])
@@ -419,7 +423,7 @@ def test_conditions_that_differ_by_luck_are_not_a_trend(make_study):
 
 def test_the_runner_up_is_named_although_only_the_last_depends_on_the_seed(make_study):
     study = make_study({'ring': [1, 1], 'star': [2, 2], 'tree': [3, 3.1]}, drawn=['tree'])
-    assert named(study) == ['ring', 'star']
+    assert named(study) == ['ring', 'star', 'tree']
     assert 'Significance was not tested' in text_of(study)
 
 
@@ -427,5 +431,31 @@ def test_leaders_that_tie_are_named_together(make_study):
     study = make_study({'ring': FIVE, 'tree': times(1.1, LUCK), 'star': times(5)})
     assert text_of(study) == (
         'Ring and tree reached 90 % accuracy first: 1 s and 1.1 s. '
-        'The difference is not significant.'
+        'The difference is not significant. Time to 90 % accuracy was 5 s for star.'
     )
+
+
+@pytest.mark.parametrize(
+    'results',
+    [
+        {'ring': FIVE, 'tree': times(1.2), 'star': times(26)},
+        {'ring': [1], 'tree': [1.2], 'star': [26]},
+        {'ring': FIVE, 'tree': FIVE, 'star': times(26)},
+        {'ring': FIVE, 'tree': NEVER, 'star': times(26)},
+        sweep((2, 8), ring=(1, 1), tree=(30, 1.1), star=(26, 26)),
+        sweep((2, 8), ring=(1, 2), tree=(30, 1), star=(26, 26)),
+    ],
+    ids=['winner', 'one seed', 'equal', 'miss', 'one leader', 'two leaders'],
+)
+def test_an_answer_names_all_of_three_variants(make_study, results):
+    study = make_study(results, vary=WORKERS)
+    assert {name.lower() for name in named(study)} == {'ring', 'tree', 'star'}
+    assert '26 s for star' in text_of(study)
+
+
+@pytest.mark.parametrize(('lead', 'crossings'), [(1.0003, 0), (1.1, 1)])
+def test_a_tie_is_no_change_of_lead(make_study, lead, crossings):
+    results = {('ring', 2): [1], ('tree', 2): [lead], ('ring', 8): [lead], ('tree', 8): [1]}
+    study = make_study(results, vary=WORKERS, drawn=False)
+    assert ('equally well' in text_of(study)) == (not crossings)
+    assert len(select_crossovers(study.criterion, study.design)) == crossings

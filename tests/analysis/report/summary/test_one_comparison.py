@@ -108,7 +108,7 @@ def test_a_leader_in_time_gets_its_largest_and_smallest_lead(make_study, baselin
     compare = {'by': 'time_to_target'} | ({'baseline': baseline} if baseline else {})
     text = answer(make_study(results, vary=WORKERS, compare=compare))
     assert check_margins(text, means_of(results), baseline=baseline)
-    assert count_results(text) == 2
+    assert count_results(text) == 1 + rivals  # a rival without a margin gets its value
     assert '1.4 %' in text
     assert 'a factor of 4.5' in text
 

@@ -64,7 +64,8 @@ def test_a_loss_is_named_whatever_the_rivals_do(make_study, lines, by):
 
 
 def test_a_loss_is_named_without_a_sweep(make_study):
-    study = make_study({'median': [0.9], 'mean': [0.8], 'krum': [0.3]}, by='final_accuracy')
+    results = {'median': [0.9], 'mean': [0.8], 'bulyan': [0.7], 'krum': [0.3]}
+    study = make_study(results, by='final_accuracy')
     assert 'Krum reached only 0.300' in text_of(study)
 
 

@@ -1,6 +1,6 @@
 # Right: the crossing is given as between 2 and 400 Gb/s, because interpolation misses it.
 stop: {rounds: 80, accuracy: 0.85}
-cluster: {topology: {star: {workers: 4}}, device: {preset: A100}}
+cluster: {topology: {star: {workers: 4}}, device: {preset: A100}, transport: ideal}
 learning: {data: digits, model: mlp, optimizer: {sgd: {lr: 0.2}}, simulate_as: resnet50}
 variants:
   fp16: {training: {ddp: {compression: [float16]}}}
