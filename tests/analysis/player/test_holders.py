@@ -7,13 +7,14 @@ from bosphorus.analysis.player.waits import waits
 
 pytestmark = pytest.mark.slow
 
+ROUNDS = 30
 SLOW_WORKER = {'slow_nodes': {'nodes': [0], 'factor': 5}}
 
 
 def simulate(folder, training, stragglers, bandwidth='200 Mb/s'):
     """Run the quickstart's cluster and model."""
     scenario = {
-        'stop': {'rounds': 4},
+        'stop': {'rounds': ROUNDS},
         'cluster': {
             'topology': {'star': {'workers': 8, 'servers': 1}},
             'link': {'bandwidth': bandwidth, 'latency': '50 us'},
@@ -46,7 +47,7 @@ def test_a_slow_worker_is_blamed_if_its_removal_helps(tmp_path, training, bandwi
     before, after = (results.runs[0].summary['simulated_seconds'] for results in (slow, healthy))
     assert (after < 0.999 * before) == is_cause
     assert blamed_workers(slow) == ({0} if is_cause else set())
-    fraction = slow.time_by_cause()['straggler'][0] / (before / 4)
+    fraction = slow.time_by_cause()['straggler'][0] / (before / ROUNDS)
     assert fraction > 0.2 if is_cause else fraction == 0
 
 

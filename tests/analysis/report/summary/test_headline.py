@@ -12,7 +12,7 @@ from bosphorus.analysis.ranking.verdict import select_crossovers
 from bosphorus.analysis.reading.load import load
 from bosphorus.analysis.report.render.page import brief
 from bosphorus.analysis.report.study import Study
-from bosphorus.analysis.report.summary.headline import answer_of
+from bosphorus.analysis.report.summary.headline import answer_of, headline
 from bosphorus.analysis.report.summary.sentence import render
 from bosphorus.analysis.report.tables.results import answers
 from bosphorus.analysis.values.totals import totals
@@ -448,9 +448,9 @@ def test_leaders_that_tie_are_named_together(make_study):
     ids=['winner', 'one seed', 'equal', 'miss', 'one leader', 'two leaders'],
 )
 def test_an_answer_names_all_of_three_variants(make_study, results):
-    study = make_study(results, vary=WORKERS)
-    assert {name.lower() for name in named(study)} == {'ring', 'tree', 'star'}
-    assert '26 s for star' in text_of(study)
+    [answer] = headline(make_study(results, vary=WORKERS))
+    assert set(re.findall('<b>(.*?)</b>', answer.lower())) == {'ring', 'tree', 'star'}
+    assert '26 s for star' in answer.striptags()
 
 
 @pytest.mark.parametrize(('lead', 'crossings'), [(1.0003, 0), (1.1, 1)])
