@@ -65,7 +65,8 @@ class _Operations:
 
     def __init__(self, module: Any):
         self._module = module
-        self._tensors = {*map(id, module.parameters()), *map(id, module.buffers())}
+        # A function may write to a buffer, in a way that trial passes have not shown.
+        self._parameters = {*map(id, module.parameters())}
         self._results: dict[int, StandIn] = {}
 
     def confine(self) -> None:
@@ -81,6 +82,7 @@ class _Operations:
         for name in _FUNCTIONS:
             handlers[original_function(torch, name)] = self._compute
         for part in self._module.modules():
+            require(not any(map(torch.is_tensor, vars(part).values())), 'a tensor stays on the CPU')
             # A container's own `forward` leads to the user's layers inside it.
             if is_library_layer(part) and type(part) is not torch.nn.Sequential:
                 if _is_torch(part):
@@ -97,12 +99,12 @@ class _Operations:
         return self._result()
 
     def _check(self, value: Any) -> None:
-        """Require a constant, a result, or a tensor that each copy of the module has for itself."""
+        """Require a constant, a result, or one of the module's parameters."""
         if type(value) in (list, tuple):
             for item in value:
                 self._check(item)
         elif not (is_constant(value) or id(value) in self._results):
-            require(id(unwrap(value)) in self._tensors, 'it passes on another object')
+            require(id(unwrap(value)) in self._parameters, 'it passes on another object')
 
     def _result(self) -> StandIn:
         def read(name: str) -> StandIn:

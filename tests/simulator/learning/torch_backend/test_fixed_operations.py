@@ -54,6 +54,42 @@ class Samples(Net):
         return functional.leaky_relu(outputs, np.random.rand())
 
 
+class SamplesInEvaluation(Net):
+    def __init__(self):
+        super().__init__()
+        del self.features[-1]  # training must not sample
+
+    def change(self, outputs):
+        return outputs if self.training else functional.gumbel_softmax(outputs)
+
+
+class HasPlainWeight(Net):
+    """`module.to` leaves this weight on the CPU."""
+
+    def __init__(self):
+        super().__init__()
+        self.projection = nn.Linear(10, 10, bias=False)
+        del self.projection.weight
+        self.projection.weight = torch.randn(10, 10) / 3
+
+    def change(self, outputs):
+        return self.projection(outputs)
+
+
+class HasOwnStatistics(Net):
+    """Its outputs start at zero, so trial passes do not change the running mean."""
+
+    def __init__(self):
+        super().__init__()
+        self.head.weight.data.zero_()
+        self.head.bias.data.zero_()
+        self.register_buffer('mean', torch.zeros(10))
+        self.register_buffer('variance', torch.ones(10))
+
+    def change(self, outputs):
+        return functional.batch_norm(outputs, self.mean, self.variance, training=self.training)
+
+
 def hooked():
     module = Net()
     module.head.register_forward_hook(lambda _, __, outputs: outputs / bosphorus.current_round())
@@ -96,6 +132,12 @@ def test_a_proven_module_has_the_results_of_a_watched_one(run, name):
     found, is_proven = run(module, training, **learning)
     assert is_proven
     assert_same_results(found, run(module, training, may_prove=False, **learning)[0])
+
+
+@pytest.mark.parametrize('build', [SamplesInEvaluation, HasPlainWeight, HasOwnStatistics])
+def test_the_proof_changes_no_result_of_an_unusual_module(run, build):
+    module, training = build(), {'fedavg': {'local_steps': 3}}
+    assert_same_results(run(module, training)[0], run(module, training, may_prove=False)[0])
 
 
 @pytest.mark.parametrize('build', [ReadsRound, Counts, Branches, Samples, hooked])
