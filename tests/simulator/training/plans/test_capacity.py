@@ -4,6 +4,7 @@ import pytest
 from click.testing import CliRunner
 
 import bosphorus
+from bosphorus.analysis.report.figures.parallelism import plan_figures
 from bosphorus.analysis.report.tables.results import everything
 from bosphorus.simulator.cli import main
 from bosphorus.simulator.scenario.spec import to_yaml
@@ -101,6 +102,16 @@ def test_a_stored_plan_without_counted_bytes_is_not_said_to_send_none():
     assert 'bytes sent' in everything(study).head
     study.groups[0].first.summary['bytes'] = 0.0  # as up to format 12
     assert 'bytes sent' not in everything(study).head
+
+
+def test_a_study_of_one_and_two_workers_shows_only_what_was_measured():
+    variants = {'one': {}, 'two': TWO_WORKERS}
+    content = scenario({'steps': 4}, checkpoint={'every': '2 steps', 'save': '1 ms'})
+    study = study_of(bosphorus.run(content | {'variants': variants}, progress=False))
+    assert not [heading for heading in everything(study).head if 'link' in heading]
+    captions = {figure.title: figure.caption for figure in plan_figures(study)}
+    assert captions['Breakdown of the run'].endswith('No such breakdown for two.')
+    assert 'No such' not in captions['Breakdown of a step']
 
 
 def failing(tmp_path, **changes):
