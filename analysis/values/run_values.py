@@ -246,6 +246,12 @@ def _time_per_epoch(run: Run) -> float:
     return _seconds_of_complete_rounds(run) / float(epochs) if epochs else nan
 
 
+def _busiest_link(run: Run) -> float:
+    """Return the most bytes on a link. Those within a plan's worker are not counted per link."""
+    size = _summary_value(run, 'busiest_link')
+    return nan if is_resilience(run) or (run.scenario.get('parallelism') and not size) else size
+
+
 def _samples_per_second(run: Run) -> float:
     if isinstance(span := run.summary.get('steady_state'), Mapping):
         return float(span['samples'] / span['seconds'])
@@ -325,6 +331,7 @@ _NANOSECOND: Final = 1e-9
 _TEST_SCORES: Final = ('test_accuracy', 'test_loss', 'test_perplexity')
 
 _DERIVED: Final[Mapping[str, Callable[[Run], float]]] = {
+    'busiest_link': _busiest_link,
     'lowest_accuracy': _lowest_accuracy,
     'time_per_round': _time_per_round,
     'time_per_epoch': _time_per_epoch,

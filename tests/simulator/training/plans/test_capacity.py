@@ -108,7 +108,11 @@ def test_a_study_of_one_and_two_workers_shows_only_what_was_measured():
     variants = {'one': {}, 'two': TWO_WORKERS}
     content = scenario({'steps': 4}, checkpoint={'every': '2 steps', 'save': '1 ms'})
     study = study_of(bosphorus.run(content | {'variants': variants}, progress=False))
-    assert not [heading for heading in everything(study).head if 'link' in heading]
+    table = everything(study)
+    column = table.head.index('traffic on the link with the most bytes')
+    one, two = (row.cells[column].text for row in table.rows)
+    assert one == '–'
+    assert two.endswith('B')
     captions = {figure.title: figure.caption for figure in plan_figures(study)}
     assert captions['Breakdown of the run'].endswith('No such breakdown for two.')
     assert 'No such' not in captions['Breakdown of a step']
