@@ -68,7 +68,7 @@ def plan_summary(
         parts = _mean_step(experiment)
         if plan.pipeline > 1:
             summary['bubble_share'] = bubble_share(plan)
-            total = Breakdown(*sum(group.totals for group in groups))
+            total = Breakdown(*np.sum([group.totals for group in groups], axis=0))
             details['idle_share'] = float((total.bubble + total.pipeline) / sum(total))
         outside = step_seconds - sum(parts)
         cluster = experiment.cluster
