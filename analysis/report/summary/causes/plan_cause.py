@@ -52,6 +52,8 @@ def explain_gap(criterion: Criterion, pair: Comparison, names: Sequence[Phrase])
     if not (ahead and behind) or criterion.by == 'goodput':
         return clauses
     goodputs = compose('the goodput is {} {} and {} {}', behind, names[1], ahead, names[0])
+    if ahead == behind:
+        goodputs = compose('both have a goodput of {}', ahead)
     return [*(compose('{}; {}', clause, goodputs) for clause in clauses), *clauses]
 
 

@@ -145,7 +145,7 @@ def test_the_first_screen_gives_days_traffic_and_goodput(tmp_path):
     variants = {'fast': {}, 'sharded': {'parallelism': {'zero': 1}}}
     checkpoint = {'every': '1 h', 'save': '20 min'}
     text = printed(scenario({'tokens': '3T'}, checkpoint=checkpoint, variants=variants), tmp_path)
-    assert all(word in text for word in ('days', 'bytes sent', 'the goodput is 75 %'))
+    assert all(word in text for word in ('days', 'bytes sent', 'a goodput of 75 %'))
     assert 'limited by: computing; goodput: 75 %' in text and ' 0 B' not in text
 
 
