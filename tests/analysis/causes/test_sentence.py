@@ -13,7 +13,6 @@ from bosphorus.analysis.causes.selection import main_causes, saving
 from bosphorus.analysis.causes.split import split_rounds
 from bosphorus.analysis.causes.work import is_due_to_work
 from bosphorus.analysis.figures.style import ACTIVITY_COLOURS
-from bosphorus.analysis.metrics import critical_shares
 from bosphorus.analysis.reading.load import load
 from bosphorus.analysis.report.figures.causes import cause_figure
 from bosphorus.analysis.report.render import pdf
@@ -313,7 +312,7 @@ def test_a_saturated_link_hides_a_slow_worker(simulate):
     study = simulate('20 Mb/s', variants={'equal': {}, 'uneven': {'cluster': slow_worker(5)}})
     uneven = study.groups[1]
     duration = STEP + 16 * MODEL_BITS / 20e6
-    assert critical_shares(uneven)['compute'] == pytest.approx(STEP / duration, rel=1e-3)
+    assert split_rounds(uneven).fractions['compute'] == pytest.approx(STEP / duration, rel=1e-3)
     assert seconds(uneven, 'straggler') == 0
     assert cell(study, 'uneven', 'limited by') == "the server's link"
 

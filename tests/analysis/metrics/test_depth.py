@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from itertools import pairwise
 from pathlib import Path
 
 import numpy as np
@@ -9,21 +10,31 @@ import pandas as pd
 import pytest
 
 from bosphorus.analysis.arrangement.groups import group
+from bosphorus.analysis.causes.split import split_rounds
 from bosphorus.analysis.metrics import (
     activity_shares,
     area,
-    critical_shares,
     curve,
     staleness,
 )
 from bosphorus.analysis.metrics.activity import activity_seconds
-from bosphorus.analysis.metrics.critical import critical_path, round_windows
+from bosphorus.analysis.metrics.critical import trace_back
+from bosphorus.analysis.metrics.curves import round_ends
 from bosphorus.analysis.metrics.latency import payload_latency
 from bosphorus.analysis.metrics.pareto import efficient
 from bosphorus.analysis.metrics.scaling import workers
+from bosphorus.analysis.metrics.tasks import Tasks
 from bosphorus.analysis.reading.load import load, read_run
 
 MS = 1_000_000
+
+
+def critical_path(run, start, end):
+    """Return the segments between two times in chronological order, in seconds."""
+    first, last = round(start * 1e9), round(end * 1e9)
+    path = [segment[:4] for segment in trace_back(Tasks(run, first, last), first, last)]
+    frame = pd.DataFrame(path[::-1], columns=['activity', 'device', 'start', 'end'])
+    return frame.assign(start=frame['start'] / 1e9, end=frame['end'] / 1e9)
 
 
 def messages(*rows):
@@ -141,7 +152,7 @@ def test_an_outage_during_a_computation_is_not_computing(line):
 
 def test_path_segments_are_contiguous_and_cover_the_round(healthy):
     for run in load(healthy).runs:
-        for start, end in round_windows(run)[:3]:
+        for start, end in pairwise(round_ends(run).iloc[:4]):
             path = critical_path(run, start, end)
             np.testing.assert_allclose(path['start'][1:], path['end'][:-1], atol=1e-12)
             assert (path['start'].iloc[0], path['end'].iloc[-1]) == pytest.approx((start, end))
@@ -191,14 +202,9 @@ def test_the_path_of_a_ring_waits_for_the_slowest_rank_every_round(golden):
     assert lasting['reduce'] == pytest.approx(4 * 0.004 / 3)
 
 
-def test_critical_path_fractions_sum_to_one(healthy):
-    for g in group(load(healthy).runs):
-        assert critical_shares(g).sum() == pytest.approx(1.0)
-
-
 def test_a_critical_path_needs_all_messages(line):
     run = line(spans=spans((1, 'compute', 0, MS)))
-    assert critical_shares(group([run])[0]).empty
+    assert split_rounds(group([run])[0]) is None
 
 
 def test_compute_time_agrees_with_the_spans(healthy):

@@ -8,8 +8,8 @@ import pytest
 
 import bosphorus
 from bosphorus.analysis.arrangement.groups import group
+from bosphorus.analysis.causes.split import split_rounds
 from bosphorus.analysis.metrics.activity import activity_seconds, timeline
-from bosphorus.analysis.metrics.critical import critical_shares
 from bosphorus.analysis.ranking.measures import Criterion
 from bosphorus.analysis.values.run_values import bounds_of, value_of
 from bosphorus.simulator.recording import Progress
@@ -222,7 +222,8 @@ def test_the_critical_path_has_all_of_a_stragglers_computing(simulate):
     [run] = simulate(changes, MINI_BATCHES).runs
     spans = run.table('spans').query('device == 0 and operation == "gradient"')
     share = (spans['end_ns'] - spans['start_ns']).median() / spans['start_ns'].diff().median()
-    assert critical_shares(group([run])[0])['compute'] == pytest.approx(share, abs=2e-3)
+    fractions = split_rounds(group([run])[0]).fractions
+    assert fractions['compute'] + fractions['straggler'] == pytest.approx(share, abs=2e-3)
 
 
 def test_a_progress_line_names_the_round_of_an_old_accuracy():

@@ -10,9 +10,9 @@ import pytest
 from matplotlib.figure import Figure
 
 import bosphorus
+from bosphorus.analysis.causes.split import split_rounds
 from bosphorus.analysis.figures import learning
 from bosphorus.analysis.figures.style import use_report_style
-from bosphorus.analysis.metrics import critical_shares
 from bosphorus.analysis.reading.load import load
 from bosphorus.analysis.report.figures.curves import curve_caption
 from bosphorus.analysis.report.figures.details import details
@@ -189,7 +189,8 @@ def test_rounds_of_nothing_but_communication_are_split_further(simulate):
     report = content(
         simulate(TRAINING | {'variants': variants, 'compare': {'by': 'time_per_round'}})
     )
-    assert all(critical_shares(group)['transfer'] > 0.99 for group in report.study.groups)
+    parts = [split_rounds(group).fractions for group in report.study.groups]
+    assert all(part['latency'] + part['bandwidth'] > 0.99 for part in parts)
     assert report.figure.legend[0].name == 'latency'
 
 
@@ -242,9 +243,9 @@ def test_the_critical_path_includes_a_rare_stall(simulate):
     fault = {'churn': {'devices': [0], 'at': '13 ms', 'until': '113 ms'}}
     cluster = TRAINING['cluster'] | {'faults': [fault]}
     study = simulate(TRAINING | {'stop': {'rounds': 51}, 'cluster': cluster})
-    shares = critical_shares(study.groups[0])
+    fractions = split_rounds(study.groups[0]).fractions
     # 50 rounds of four hops take 200 ms, and the stall 100 ms
-    assert shares['transfer'] == pytest.approx(2 / 3, abs=0.02)
+    assert fractions['latency'] + fractions['bandwidth'] == pytest.approx(2 / 3, abs=0.02)
     length = sum(bar.get_width() for bar in drawn(critical_path_figure(study)).patches)
     assert length == pytest.approx(0.006, rel=0.05)
 
