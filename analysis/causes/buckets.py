@@ -11,8 +11,7 @@ from collections import defaultdict
 from collections.abc import Iterator, Mapping, Sequence
 from typing import Any, Final, NamedTuple
 
-from bosphorus.analysis.causes.attribution import GRADIENT
-from bosphorus.analysis.metrics.tasks import Task
+from bosphorus.analysis.metrics.tasks import GRADIENT, Task
 
 COMPRESSION: Final = 'compress'
 

@@ -14,9 +14,10 @@ from heapq import heappop, heappush
 from math import inf
 from typing import Any, Final, NamedTuple
 
-from bosphorus.analysis.causes.attribution import GRADIENT, Attribution
+from bosphorus.analysis.causes.attribution import Attribution
 from bosphorus.analysis.causes.buckets import BucketDependencies
 from bosphorus.analysis.metrics.tasks import (
+    GRADIENT,
     NO_DEPARTURE,
     NO_LAUNCH,
     NO_LINK,

@@ -89,7 +89,7 @@ def test_an_earlier_run_with_auto_gets_no_cause(tmp_path):
     ('training', 'bandwidth'),
     [
         ('ddp', '2.5 Gb/s'),
-        ('ddp', '10 Gb/s'),
+        ('ddp', '8 Gb/s'),
         ({'gossip': {'overlay': 'ring'}}, '3.5 Gb/s'),
         ({'gossip': {'overlay': 'ring'}}, '100 Gb/s'),
     ],
@@ -108,6 +108,28 @@ def test_computing_under_overlap_counts_as_far_as_faster_devices_save_it(
     assert sum(seconds.values()) == pytest.approx(
         results.totals()['simulated_seconds'][0] / 5, rel=0.05
     )
+
+
+@pytest.mark.parametrize(
+    ('bandwidth', 'settings'),
+    [
+        ('10 Gb/s', {}),
+        ('13 Gb/s', {}),
+        ('13 Gb/s', {'messaging': 'rendezvous'}),
+        ('4 Gb/s', {'stragglers': SLOW_GPU}),
+    ],
+)
+def test_transfers_that_barely_outlast_a_step_count_as_much_as_their_removal_saves(
+    tmp_path, bandwidth, settings
+):
+    def run(rate):
+        cluster = star(4, rate, transport='ideal', **settings)
+        return simulate(tmp_path, cluster, learning=RESNET, training='ddp', stop={'rounds': 5})
+
+    seconds, unlimited = causes(run(bandwidth)), causes(run('10000 Gb/s'))
+    saved = sum(seconds.values()) - sum(unlimited.values())
+    assert seconds['bandwidth'] == pytest.approx(saved, abs=0.02 * STEP)
+    assert seconds['compute'] == pytest.approx(STEP, rel=0.01)
 
 
 def test_a_slow_start_does_not_change_the_parts_of_later_rounds(tmp_path):
