@@ -453,6 +453,11 @@ def test_an_answer_names_all_of_three_variants(make_study, results):
     assert '26 s for star' in answer.striptags()
 
 
+def test_a_sweep_names_the_only_rival_of_its_leader(make_study):
+    study = make_study(sweep((2, 8), ring=(1, 1), tree=(26, 26)), vary=WORKERS)
+    assert text_of(study) == 'Ring led at every number of workers, by a factor of 26 over tree.'
+
+
 @pytest.mark.parametrize(('lead', 'crossings'), [(1.0003, 0), (1.1, 1)])
 def test_a_tie_is_no_change_of_lead(make_study, lead, crossings):
     results = {('ring', 2): [1], ('tree', 2): [lead], ('ring', 8): [lead], ('tree', 8): [1]}

@@ -156,7 +156,9 @@ def test_a_grid_that_the_baseline_wins_everywhere_shows_its_rival(simulate):
         compare={'by': 'time_per_round', 'baseline': 'server'},
     )
     # 4 latencies against 12, whatever the batch size
-    assert text_of(study).startswith('Server led under all conditions, by a factor of 3.0.')
+    assert text_of(study).startswith(
+        'Server led under all conditions, by a factor of 3.0 over ring.'
+    )
     figure = answer(study).panels[0].draw.keywords
     assert [row.split()[-1] for row in figure['rows']] == ['server', 'ring'] * 2
     # 4 hops against 12
