@@ -397,7 +397,7 @@ def test_a_variant_that_ties_with_the_best_is_not_last(make_study):
 def test_conditions_that_dwarf_the_variants_are_left_to_the_table(make_study, baseline):
     results = sweep((2, 8), ring=(1, 10), tree=(1.2, 12))
     study = make_study(results, vary=WORKERS, compare={'by': 'time_to_target', **baseline})
-    assert text_of(study).endswith('by 20 %.')
+    assert text_of(study).endswith('by 20 % over tree.')
     assert re.match(r'1\.2.*\| 12', table_row(study, 'tree'))
 
 
