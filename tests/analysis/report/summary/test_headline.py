@@ -397,7 +397,7 @@ def test_a_variant_that_ties_with_the_best_is_not_last(make_study):
 def test_conditions_that_dwarf_the_variants_are_left_to_the_table(make_study, baseline):
     results = sweep((2, 8), ring=(1, 10), tree=(1.2, 12))
     study = make_study(results, vary=WORKERS, compare={'by': 'time_to_target', **baseline})
-    assert text_of(study).endswith('by 20 %.')
+    assert text_of(study).endswith('by 20 % over tree.')
     assert re.match(r'1\.2.*\| 12', table_row(study, 'tree'))
 
 
@@ -451,6 +451,11 @@ def test_an_answer_names_all_of_three_variants(make_study, results):
     [answer] = headline(make_study(results, vary=WORKERS))
     assert set(re.findall('<b>(.*?)</b>', answer.lower())) == {'ring', 'tree', 'star'}
     assert '26 s for star' in answer.striptags()
+
+
+def test_a_sweep_names_the_only_rival_of_its_leader(make_study):
+    study = make_study(sweep((2, 8), ring=(1, 1), tree=(26, 26)), vary=WORKERS)
+    assert text_of(study) == 'Ring led at every number of workers, by a factor of 26 over tree.'
 
 
 @pytest.mark.parametrize(('lead', 'crossings'), [(1.0003, 0), (1.1, 1)])
