@@ -887,7 +887,7 @@ def test_the_headline_the_sentence_and_the_figure_share_their_condition(simulate
         vary={'cluster.link.latency': ['10 us', '100 us', '1 ms']},
     )
     figure = cause_figure(study)
-    assert re.search(r'by a factor of 5\.8 at 1 ms', headline(study)[0])
+    assert re.search(r'by a factor of 5\.8 over <b>ring</b> at 1 ms', headline(study)[0])
     assert all(
         re.match('At 1 ms|.*At a latency of 1 ms', text)
         for text in (sentence(study), figure.caption)

@@ -342,7 +342,7 @@ def test_replicated_server_metrics_match_their_recomputation(simulate):
 @recomputes('mean_offer_rejected')
 def test_the_rejected_offers_match_the_replies_without_a_model(simulate):
     stored = simulate({'gossip': {'protocol': 'pairwise'}}, MINI_BATCHES)
-    replies = stored.table('messages').query('kind == "model" and delivered_ns >= 0')
+    replies = stored.table('messages').query('kind in ("model", "rejection") and delivered_ns >= 0')
     fraction = (replies['bytes'] < MODEL_BYTES).mean()
     assert 0 < fraction < 1
     stored.check(mean_offer_rejected=fraction)
