@@ -118,6 +118,10 @@ def _delays(run: Run) -> set[tuple[str, int, int]]:
     A worker that is as fast as any other in its step is on the path only by a tie.
     """
     spans = run.table('spans', where=pc.field('activity').isin(_WORK))
+    outages = run.table('spans', ['device', 'start_ns'], where=pc.field('activity') == 'down')
+    # Work that a crash has cut short says nothing about the speed of its device.
+    ends = pd.MultiIndex.from_frame(spans[['device', 'end_ns']])
+    spans = spans[~ends.isin(pd.MultiIndex.from_frame(outages))]
     keys = [spans[name] for name in ('operation', 'step', 'device')]
     durations = (spans['end_ns'] - spans['start_ns']).groupby(keys, observed=True).mean()
     fastest = durations.groupby(['operation', 'step'], observed=True).transform('min')

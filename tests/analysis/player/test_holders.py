@@ -11,7 +11,7 @@ ROUNDS = 30
 SLOW_WORKER = {'slow_nodes': {'nodes': [0], 'factor': 5}}
 
 
-def simulate(folder, training, stragglers, bandwidth='200 Mb/s'):
+def simulate(folder, training, stragglers, bandwidth='200 Mb/s', faults=()):
     """Run the quickstart's cluster and model."""
     scenario = {
         'stop': {'rounds': ROUNDS},
@@ -20,6 +20,7 @@ def simulate(folder, training, stragglers, bandwidth='200 Mb/s'):
             'link': {'bandwidth': bandwidth, 'latency': '50 us'},
             'device': {'speed': '1 Gflop/s'},
             'stragglers': stragglers,
+            'faults': [*faults],
         },
         'learning': {'data': 'digits', 'model': {'mlp': {'hidden': [64]}}, 'optimizer': 'sgd'},
         'training': training,
@@ -66,3 +67,9 @@ def test_a_slow_worker_is_blamed_if_its_removal_helps(tmp_path, training, bandwi
 )
 def test_none_of_several_equal_workers_holds_up_the_others(tmp_path, training, stragglers):
     assert not blamed_workers(simulate(tmp_path, training, stragglers, '10 Mb/s'))
+
+
+def test_a_step_that_a_crash_cuts_short_makes_no_other_worker_slow(tmp_path):
+    training = {'parameter_server': {'sync': 'asp'}}
+    crash = {'churn': {'devices': [2], 'at': '0.6 ms'}}
+    assert blamed_workers(simulate(tmp_path, training, 'none', '10 Gb/s', [crash])) == set()

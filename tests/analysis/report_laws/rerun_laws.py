@@ -115,7 +115,8 @@ def shrinking_what_holds_up_the_player_shortens_the_round(screen, seed):
     blamed = Counter()
     for wait in waits(run, 0, duration):
         for start, end, holder, activity in wait.get('holders', ()):
-            cause = 'slow worker' if holder < settings.workers else 'aggregation'
+            is_step = holder < settings.workers and activity == 'compute'
+            cause = 'slow worker' if is_step else 'aggregation'
             blamed[wait['device'], 'outage' if activity == 'down' else cause] += end - start
     if settings.swept or settings.is_skewed:  # a shard that is smaller than a batch is faster
         return
