@@ -232,6 +232,8 @@ class DeviceArray(ArrayLike):  # type: ignore[misc]
     def __array_function__(self, function: Any, _: Any, arguments: Any, options: Any) -> Any:
         if any(map(_overrides_arrays, arguments)):
             return NotImplemented
+        if function is np.zeros:  # with this array as `like`
+            return _new_like('zeros', self, *arguments[1:], shape=arguments[0], **options)
         if function in _FUNCTIONS:
             return _FUNCTIONS[function](*arguments, **options)
         if function is np.copyto or 'out' in options:  # it would write to a copy on the host
