@@ -63,6 +63,8 @@ def formulas(
     for metric, value in predicted.items():
         for formula in _candidates(training, metric):
             values = {name: known.get(name) for name in signature(formula.value).parameters}
+            if 'alpha' in values:  # only on demand, because it needs routes to all workers
+                values['alpha'] = info.latency
             if None not in values.values() and isclose(formula.value(**values), value):
                 symbols = {_GREEK.get(name, name): number for name, number in values.items()}
                 matches[metric] = {'formula': formula.text, 'values': symbols}
@@ -94,7 +96,6 @@ def _values(training: Choice, info: RunInfo) -> dict[str, Any]:
         's': info.servers,
         'R': options.get('repeat', info.rounds),
         'N': vector,
-        'alpha': info.latency,
         'beta': 1 / info.bandwidth,
     }
 

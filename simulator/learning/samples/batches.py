@@ -13,6 +13,7 @@ Indices = NDArray[np.intp]
 
 MIN_PREFETCH, MAX_PREFETCH = 32, 512
 """Initial and maximum number of prefetched samples. Short runs need only a few."""
+_NO_INDICES = np.empty(0, np.int64)  # shared, because most clients of a large run never train
 
 
 class Batches:
@@ -60,7 +61,7 @@ class Batches:
         self.size = len(shard) if size is None else size
         self._whole = size is None
         self._rng = rng
-        self._drawn = shard[:0]
+        self._drawn = _NO_INDICES
         self._rest: VirtualIndices | None = None  # of the current epoch, if the shard is virtual
         self._batches = shard[:0].reshape(0, self.size)  # the complete batches in `_drawn`
         self._taken, self._ahead = 0, MIN_PREFETCH

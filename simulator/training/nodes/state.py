@@ -127,7 +127,8 @@ class NodeState:
         self.received: list[Any] = []  # messages that a server has read since its last round
         self.round_steps = (0, 0)  # a round, and the local steps taken in it
         self.subround = WHOLE_ROUND
-        self.optimizers_in_use: set[Any] = set()  # keys of the states that its programs have read
+        # The keys of the states that its programs have read. An empty set takes 150 bytes more.
+        self.optimizers_in_use: dict[Any, None] = {}
         self.collective_calls: Any = (0, None)  # a round, and its all-reduce counters
         self.backward_pass: Any = None  # a gradient, and its remaining buckets
 

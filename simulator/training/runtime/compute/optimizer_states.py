@@ -31,7 +31,7 @@ def find_optimizer_state(node: NodeState, states: dict[Any, Any], key: Any) -> V
             if _are_equal(stored, key, MAX_DEPTH):
                 states[key] = states.pop(stored)
                 break
-    node.optimizers_in_use.add(key)
+    node.optimizers_in_use[key] = None
     return states.get(key)
 
 
