@@ -230,7 +230,7 @@ LATE_ROUNDS = "LATEST['time'] + (node.now > 1)"
 
 
 @slow
-def test_a_metric_that_resets_a_variable_of_the_program_is_computed_again(tmp_path):
+def test_a_metric_that_resets_a_variable_of_the_program_is_computed_again(tmp_path, long_runs):
     plugin = tmp_path / 'resetting.py'
     plugin.write_text(RESETTING)
     swept = scenario('timed', vary={'cluster.link.bandwidth': BANDWIDTHS[:2]})
@@ -240,19 +240,20 @@ def test_a_metric_that_resets_a_variable_of_the_program_is_computed_again(tmp_pa
 
 
 @slow
-def test_a_failed_replay_leaves_nothing_in_the_variables_of_a_plug_in(tmp_path):
+def test_a_failed_replay_leaves_nothing_in_the_variables_of_a_plug_in(tmp_path, attempts):
     plugin = tmp_path / 'late.py'
-    # Only the slow cluster writes to the variable.
+    # Only the slow cluster writes to the variable. Two runs must agree before one is replayed.
     plugin.write_text(RESETTING.replace("max(LATEST['time'], node.now)", LATE_ROUNDS))
-    swept = scenario('timed', vary={'cluster.link.bandwidth': ['1 Gb/s', '1 kb/s']})
+    swept = scenario('timed', vary={'cluster.link.bandwidth': ['1 Gb/s', '2 Gb/s', '1 kb/s']})
     swept['evaluate']['also'] = ['latest']
     folders, _ = run(swept, tmp_path / 'runs', plugins=[plugin])
+    assert attempts
     assert_as_trained(folders, swept, tmp_path, plugins=[plugin])
     assert not stores(tmp_path)
 
 
 @slow
-def test_a_metric_that_draws_from_a_cached_generator_is_computed_again(tmp_path):
+def test_a_metric_that_draws_from_a_cached_generator_is_computed_again(tmp_path, long_runs):
     plugin = tmp_path / 'drawing.py'
     plugin.write_text(
         'from functools import cache\nimport numpy as np\n\n'

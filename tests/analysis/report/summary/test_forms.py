@@ -139,6 +139,15 @@ def test_a_backdoor_stands_beside_the_accuracy(make_study, cells, by, clause):
     assert clause in text_of(study)
 
 
+def test_the_lowest_success_of_a_backdoor_is_given_for_an_unquoted_variant(make_study):
+    rates = {0.95: 0.5, 0.9: 0.6, 0.85: 0.7, 0.8: 0.02, 0.75: 0.99, 0.7: 0.8}
+    results = {name: [accuracy] for name, accuracy in zip('abcdef', rates, strict=True)}
+    study = make_study(results, by='final_accuracy', drawn=False)
+    for stored in study.runs:
+        stored.summary['attack_success_rate'] = rates[stored.summary['test_accuracy']]
+    assert '0.020 (accuracy 0.800) for d' in text_of(study)
+
+
 def test_the_worst_attack_does_not_hide_a_backdoor(run):
     results = run(
         adversary={'workers': {'count': 1, 'attack': 'sign_flip'}},
