@@ -59,7 +59,7 @@ KEYS = [
     ({'training': KRUM}, 'training.(gossip.)aggregation.(krum.)f', [1, 2]),
     ({'training': 'gossip'}, 'training.(gossip.)overlay', ['ring', 'line']),
     ({'training': 'gossip'}, 'training.(gossip.)protocol.(dpsgd.)overlap', [True, False]),
-    ({'training': 'ddp'}, 'training.(all_reduce.)clip_grad_norm', [1, 2]),
+    ({'training': 'ddp'}, 'training.(ddp.)clip_grad_norm', [1, 2]),
     ({'training': 'all_reduce'}, 'training.(all_reduce.)compression', [['sign'], ['fp16']]),
     ({'training': 'parameter_server'}, 'training.(parameter_server.)sync.ssp.staleness', [1, 2]),
     ({'training': TOP_K}, 'training.(all_reduce.)compression.(top_k.)fraction', [0.1, 0.2]),
@@ -109,6 +109,16 @@ def test_a_default_component_keeps_its_other_options():
     [spec] = load(['training.graph.flops.high=200 Gflop'], training=placement, learning=None)
     flops = spec.resolved['training']['placement']['graph']['layered']['flops']
     assert flops == {'uniform': {'low': '1 Gflop', 'high': '200 Gflop'}}
+
+
+@pytest.mark.parametrize('key', ['compression.k', 'sparse_loco.compression.top_k.k'])
+def test_a_default_list_keeps_its_other_items_and_options(key):
+    [default] = load(training='sparse_loco')
+    [edited] = load([f'training.{key}=32'], training='sparse_loco')
+    first, *others = default.resolved['training']['sparse_loco']['compression']
+    assert others
+    expected = [{'top_k': first['top_k'] | {'k': 32}}, *others]
+    assert edited.resolved['training']['sparse_loco']['compression'] == expected
 
 
 @pytest.mark.parametrize('name', ['nesterov', 'sgd'])
