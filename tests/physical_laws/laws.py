@@ -279,7 +279,7 @@ def a_device_is_down_as_long_as_its_faults_last(seen):
 def the_summary_agrees_with_the_tables(seen):
     summary = seen.summary
     assert summary['messages'] == len(seen.messages)
-    assert seen.delivered.bytes.sum() - 1 <= summary['bytes'] <= seen.messages.bytes.sum() + 1
+    assert seen.delivered.bytes.sum() - 1 <= seen.traced_bytes <= seen.messages.bytes.sum() + 1
     assert summary['busiest_link'] == approx(max(link.bytes for link in seen.links), abs=1)
     staleness = seen.run.table('metrics').query("metric == 'staleness'").value
     if len(staleness):
@@ -292,11 +292,28 @@ def the_hosts_and_rounds_agree_with_the_summary(seen):
     for end, column in (('source', hosts.bytes_sent), ('target', hosts.bytes_received)):
         carried = seen.messages.groupby(end).carried_bytes.sum().reindex(hosts.node, fill_value=0)
         assert column.tolist() == approx(carried.tolist())
-        assert column.sum() == approx(summary['bytes'])
+        assert column.sum() == approx(seen.traced_bytes)
     assert rounds['round'].tolist() == [*range(1, summary['rounds'] + 1)]
     assert rounds.bytes.sum() <= summary['bytes'] + 1
     stalls = np.diff([0, *rounds.end, seen.end])
     assert 1e3 * summary['longest_stall'] == approx(stalls.max(), abs=INSTANT)
+
+
+@law
+def the_total_of_a_plan_adds_the_traffic_of_each_step(seen):
+    """Steps that a crash or the end of the run cuts short count in part."""
+    if seen.drawn.training not in PLANS:
+        return
+    activations = 4 * 8 * 8 * 2  # sequences, tokens, width, and bytes per value
+    # Each of 2 layers has 4 all-reduces between 2 GPUs. Two stages exchange one tensor each way.
+    per_step = {'tensor_plan': 2 * 4 * 2, 'pipeline_plan': 2}[seen.drawn.training] * activations
+    steps = (seen.summary['bytes'] - seen.traced_bytes) / per_step
+    rounds, workers = seen.summary['rounds'], 2
+    crashes = sum(fault.kind == 'crash' for fault in seen.known_faults)
+    if crashes:
+        assert rounds - 1e-9 <= steps <= workers * (rounds + crashes) + 1e-9
+    else:
+        assert steps == approx(workers * rounds)
 
 
 @law
@@ -322,7 +339,7 @@ def the_tail_latency_is_that_of_the_messages(seen):
 
 @law
 def reported_traffic_is_what_was_carried(seen):
-    assert metrics.by_node(seen.run)['sent'].sum() == approx(seen.summary['bytes'], rel=0.01)
+    assert metrics.by_node(seen.run)['sent'].sum() == approx(seen.traced_bytes, rel=0.01)
 
 
 @law

@@ -29,6 +29,12 @@ class Observed:
         times = [column for column in frame if column.endswith('_ns')]
         return frame.assign(**{column[:-3]: frame[column] / 1e6 for column in times})
 
+    @property
+    def traced_bytes(self):
+        """The part of the total that has messages. The traffic within a plan's worker has none."""
+        is_plan = self.drawn.training in PLANS
+        return self.messages.carried_bytes.sum() if is_plan else self.summary['bytes']
+
     @cached_property
     def _routes(self):
         """By pair of hosts, the links of its route from each time on."""

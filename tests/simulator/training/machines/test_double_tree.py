@@ -23,4 +23,5 @@ def test_trees_that_ignore_machines_point_to_auto(algorithm, gpus_per_node, warn
         'training': {'collective': {'algorithm': algorithm, 'bytes': '1 MB'}},
     }
     [run] = bosphorus.run(scenario, out=tmp_path, progress=False).runs
-    assert ('`algorithm: auto`' in ' '.join(run.summary.get('warnings') or ())) == warns
+    warnings = ' '.join(run.summary.get('warnings') or ())
+    assert ('`algorithm: {auto: {only: tree}}`' in warnings) == warns
