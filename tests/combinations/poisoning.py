@@ -52,7 +52,7 @@ class LabeledProblem(Problem):
             inputs[rows, -1] = TRIGGER
         path = folder / f'labeled-{self.curved}-{self.attack}-{self.attacker}.npz'
         if not path.exists():
-            np.savez(path, site=owners, inputs=inputs, targets=labels, **test_set)
+            np.savez(path, site=owners, test_site=owners, inputs=inputs, targets=labels, **test_set)
         return path
 
 
