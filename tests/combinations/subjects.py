@@ -140,6 +140,7 @@ LISTED = {
     'backup': server(races=True, sync={'backup': {'wait_for': 4}}),
     'all_reduce': all_reduce(),
     'buckets': all_reduce(buckets=2, algorithm='tree'),
+    'ddp': replace(all_reduce(), algorithm='ddp'),
     'partial': all_reduce(races=True, wait_for=5),
     'partial_late': all_reduce(races=True, wait_for=5, late='apply'),
     'gather': all_reduce(exchange='gather', compression=FLOAT16),
