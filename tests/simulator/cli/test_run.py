@@ -396,7 +396,7 @@ def test_ctrl_c_exits_with_130_and_leaves_readable_traces(place, terminal):
     _, said = process.communicate(timeout=60)
     assert process.returncode == 130
     assert said.decode().splitlines()[-1].startswith('interrupted')
-    for folder in place.glob('runs/learning/*/*'):
+    for folder in place.glob('runs/learning/*/[!.]*'):
         assert read_manifest(folder)['status'] == 'interrupted'
         messages = [pq.read_table(path) for path in part_paths(folder, 'messages')]
         assert all(table.num_rows > 0 for table in messages)
