@@ -55,7 +55,7 @@ def every_choice(registry, options):
     return [{name: given} for name in registry for given in options.get(name, [{}])]
 
 
-def scenario(architecture, rule, attackers, *, learning=(), **options):
+def scenario(architecture, rule, attackers, *, learning=(), cluster=(), **options):
     """Return the scenario of one architecture. *attackers* are keys of `adversary.workers`."""
     unit = 1.0 if architecture in SEND_GRADIENTS else LEARNING_RATE
     training = ARCHITECTURES.get(architecture, {}) | options
@@ -64,7 +64,7 @@ def scenario(architecture, rule, attackers, *, learning=(), **options):
     return {
         'stop': {'rounds': ROUNDS},
         'evaluate': {'every': f'{ROUNDS} rounds'},
-        'cluster': {'topology': {'star': {'workers': WORKERS, 'servers': 1}}},
+        'cluster': {'topology': {'star': {'workers': WORKERS, 'servers': 1}}, **dict(cluster)},
         'learning': {
             'model': 'linear',
             'batch_size': 8,

@@ -40,6 +40,9 @@ NOT_AT_A_SERVER = {  # with words from the error
 DIFFERENCES = {
     ('rush', 'gossip'): 'A rushing peer also skips waiting, and so runs ahead of the honest peers.',
 }
+# A rushing attacker copies the vectors known by then. Ranks leave an eager collective one by one,
+# so with steps shorter than a message, it would already know some of the next round.
+CLUSTERS = {'rush': {'device': {'speed': '1 Mflop/s'}}}
 CHOICES = every_choice([name for name in ATTACKS if name not in NOT_AT_A_SERVER], OPTIONS)
 ON_VALUES = [choice for choice in CHOICES if ATTACKS.read(choice).properties.acts_on == 'values']
 SEARCHES = [choice for choice in CHOICES if ATTACKS.read(choice).properties.tries_rule]
@@ -59,7 +62,9 @@ CASES = [
 @pytest.mark.parametrize(('attack', 'rule'), CASES, ids=label)
 def test_an_attack_on_updates_is_the_same_in_every_architecture(attack, rule, architecture):
     attackers = {'attack': attack, 'applied_to': 'updates'}
-    gap = distance(train(architecture, rule, attackers), train(SERVER, rule, attackers))
+    cluster = CLUSTERS.get(label(attack), {})
+    runs = [train(name, rule, attackers, cluster=cluster) for name in (architecture, SERVER)]
+    gap = distance(*runs)
     if reason := DIFFERENCES.get((label(attack), architecture)):
         assert gap > TOLERANCE, f'This difference no longer exists: {reason}'
     else:
