@@ -41,7 +41,7 @@ DIFFERENCES = {
     ('rush', 'gossip'): 'A rushing peer also skips waiting, and so runs ahead of the honest peers.',
 }
 # A rushing attacker copies the vectors known by then. Ranks leave an eager collective one by one,
-# so with steps shorter than a message, it would already know some of the next round.
+# so with steps shorter than a message, the attacker would know some vectors of the next round.
 CLUSTERS = {'rush': {'device': {'speed': '1 Mflop/s'}}}
 CHOICES = every_choice([name for name in ATTACKS if name not in NOT_AT_A_SERVER], OPTIONS)
 ON_VALUES = [choice for choice in CHOICES if ATTACKS.read(choice).properties.acts_on == 'values']
