@@ -53,7 +53,7 @@ def test_local_sgd_keeps_the_accuracy_with_less_traffic(optimizer):
     assert local.accuracy > every_step.accuracy - TOLERANCE
 
 
-@covers('training', 'all_reduce')
+@covers('training', 'ddp')
 def test_ddp_hides_communication_behind_the_backward_pass():
     """Li et al. 2020: gradient buckets overlap with computation, and leave the result unchanged."""
     setting = {

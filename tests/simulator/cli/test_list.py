@@ -113,10 +113,6 @@ def test_list_shows_one_component_in_full():
             ['topolgies'],
             "error: No component or key matches 'topolgies'. Did you mean 'topologies'?",
         ),
-        (
-            ['DistributedDataParallel'],
-            "error: No component or key matches 'DistributedDataParallel'. Did you mean 'ddp'?",
-        ),
         (['models', 'mpl'], "error: Unknown model 'mpl'. Did you mean 'mlp'? Valid names: cnn,"),
         (['--plugin', 'nothing.py'], 'error: nothing.py: No such file or directory\n'),
     ],
@@ -125,6 +121,13 @@ def test_unknown_names_are_rejected(arguments, message):
     result = run(*arguments)
     assert (result.exit_code, result.stdout) == (2, '')
     assert result.stderr.startswith(message)
+
+
+@pytest.mark.slow
+def test_ddp_is_found_by_the_name_of_its_class():
+    result = run('DistributedDataParallel')
+    assert result.exit_code == 0
+    assert result.stdout.splitlines()[1].split()[:3] == ['ddp', 'component', 'training']
 
 
 def test_list_includes_plugin_components(tmp_path):
