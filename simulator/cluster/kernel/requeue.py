@@ -77,22 +77,38 @@ def advance_service(w, s, h):
 
 
 @inner
+def forward_bytes(w, s, h, start):
+    """Subtract the bytes of message *s* that hop *h* has forwarded in idle time since *start*."""
+    service, link = service_at(w, s, h), link_at(w, s, h)
+    left = unserved_bytes(service, w.now)
+    idle = idle_seconds(w, link) - service.idle
+    is_booked = h <= queued_of(w)[s].hop
+    if is_booked:  # in any earlier idle time, the message had not reached the link
+        idle = min(idle, service.deferred)
+    forwarded = min(left - upstream_bytes(w, s, h, w.now), idle * service.rate)
+    if forwarded <= ROUNDING * slots_of(w)[s].remaining:
+        return
+    if is_booked:
+        advance_service(w, s, h)
+        touch(w, np.int64(path_of(w)[slots_of(w)[s].path + h]))
+    service.left -= forwarded
+    link.busy += forwarded / service.rate
+    if w.bins:
+        hold_stretch(w, s, h, FORWARDED, start, forwarded / (w.now - start), forwarded)
+
+
+@inner
 def advance_message(w, s):
     """Bring all services of message *s* up to now.
 
-    A link whose queue it has yet to join has forwarded its bytes as far as that link was idle.
+    A message joins the queue of a fast link late. Until then, that link has forwarded its bytes.
     """
     joined = queued_of(w)[s].hop + 1
+    for h in range(1, joined):
+        forward_bytes(w, s, h, service_at(w, s, 0).start)
     for h in range(joined, slots_of(w)[s].hops):
-        service, link = service_at(w, s, h), link_at(w, s, h)
-        spare = (idle_seconds(w, link) - service.idle) * service.rate
-        forwarded = min(service.left - upstream_bytes(w, s, h, w.now), spare)
-        if forwarded > SAME * service.left:
-            service.left -= forwarded
-            link.busy += forwarded / service.rate
-            if w.bins:
-                start = min(max(service.since, service_at(w, s, joined - 1).start), w.now)
-                hold_stretch(w, s, h, FORWARDED, start, forwarded / (w.now - start), forwarded)
+        service = service_at(w, s, h)
+        forward_bytes(w, s, h, min(max(service.since, service_at(w, s, joined - 1).start), w.now))
         service.since = w.now
     for h in range(joined):
         advance_service(w, s, h)

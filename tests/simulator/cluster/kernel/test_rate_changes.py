@@ -50,6 +50,15 @@ def test_a_lone_fifo_message_moves_like_a_fluid_with_buffers(rng):
         assert arrival(line(rates), 'fifo', changes) == pytest.approx(expected), (rates, changes)
 
 
+@pytest.mark.parametrize('hop', [1, 2])
+@pytest.mark.parametrize('time', [50.0, 85.0, 99.0])
+@pytest.mark.parametrize('bandwidth', [20.0, 5.0])
+def test_a_fast_link_has_no_backlog_when_it_slows_near_the_end(hop, time, bandwidth):
+    changes = [(time, hop, bandwidth)]
+    expected = time + (SIZE - 10 * time) / min(10, bandwidth)
+    assert arrival(line([10.0, 50.0, 50.0]), 'fifo', changes) == pytest.approx(expected)
+
+
 def test_a_slow_receiver_cannot_make_up_for_a_slowdown_before_it():
     changes = [(5.0, 1, 1.0), (55.0, 1, 50.0)]
     assert arrival(line([10.0, 50.0, 10.0]), 'fifo', changes) == pytest.approx(100 + 0.9 * 50)

@@ -23,6 +23,7 @@ class Service:
     start: float = inf
     end: float = inf
     peak: float = 0.0
+    deferred: float = 0.0
 
     def left_at(self, time):
         if time <= self.since:
@@ -88,7 +89,9 @@ class Fifo(Plain):
             return
         head = last.start + self.latency[last.link] * (task.ahead[0].left == task.unsent)
         latest = tail - max(service.left / service.rate for service in task.ahead)
-        self.at(max(self.now, latest if latest - head > SAME * tail else head), 'hopping', task)
+        due = latest if latest - head > SAME * tail else head
+        task.ahead[0].deferred = last.deferred + due - head
+        self.at(max(self.now, due), 'hopping', task)
 
     def upstream(self, task, hop, time):
         """Return the bytes that had not reached the link at *hop*."""
@@ -99,10 +102,16 @@ class Fifo(Plain):
         return min(task.unsent, max(service.left_at(time), self.upstream(task, hop - 1, time)))
 
     def advance(self, task):
-        for hop, service in enumerate(task.ahead, len(task.joined)):
-            spare = (self.idle(service.link) - service.idle) * service.rate
-            passed = min(service.left - self.upstream(task, hop, self.now), spare)
-            if passed > SAME * service.left:
+        for hop, service in enumerate([*task.joined, *task.ahead]):
+            is_joined = service in task.joined
+            idle = min(
+                self.idle(service.link) - service.idle, service.deferred if is_joined else inf
+            )
+            waiting = service.left_at(self.now) - self.upstream(task, hop, self.now)
+            if (passed := min(waiting, idle * service.rate)) > ROUNDING * task.unsent:
+                if is_joined:
+                    service.advance(self.now)
+                    self.changed.add(service.link)
                 service.left -= passed
                 self.busy[service.link] += passed / service.rate
         for service in task.joined:
