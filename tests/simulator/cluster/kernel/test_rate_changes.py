@@ -59,6 +59,21 @@ def test_a_fast_link_has_no_backlog_when_it_slows_near_the_end(hop, time, bandwi
     assert arrival(line([10.0, 50.0, 50.0]), 'fifo', changes) == pytest.approx(expected)
 
 
+@pytest.mark.parametrize('hop', [1, 2])
+@pytest.mark.parametrize('time', [85.0, 99.0])
+def test_a_fast_link_has_no_backlog_when_it_fails_near_the_end(hop, time):
+    rows = []
+    network = line([10.0, 50.0, 50.0])
+    fabric = Fabric(network, sharing='fifo', resend=200.0, on_messages=rows.extend)
+    fabric.send(0.0, 0, 3, SIZE)
+    fabric.advance(time)
+    fabric.fail(time, 2 * hop)
+    fabric.restore(2 * hop)
+    fabric.advance(np.inf)
+    fabric.flush()
+    assert [row['carried'] for row in rows] == pytest.approx([10 * time, SIZE - 10 * time])
+
+
 def test_a_slow_receiver_cannot_make_up_for_a_slowdown_before_it():
     changes = [(5.0, 1, 1.0), (55.0, 1, 50.0)]
     assert arrival(line([10.0, 50.0, 10.0]), 'fifo', changes) == pytest.approx(100 + 0.9 * 50)
