@@ -260,10 +260,7 @@ def test_the_laws_hold(cell):
     assert not run.pace > 2 * healthy.pace, 'pace'
     assert not run.tenth_round_ns < healthy.tenth_round_ns / 2, 'pace'
     if network is PAUSE:
-        started = run.messages.query('source == 1 and 31e6 < first_sent_ns < 149e6')
-        # Under ddp's rendezvous, one message of the ring may already await its ready notice.
-        assert started.message.nunique() <= ('ddp' in subject.training), 'pause'
-        assert not started.query('sent_ns < 149e6').carried_bytes.any(), 'pause'
+        assert run.messages.query('source == 1 and 31e6 < first_sent_ns < 149e6').empty, 'pause'
     if network_name in ('loss_1', 'loss_1_tcp') and stop == 'rounds' and not learns(run, healthy):
         # The curve is still steep after a short run, so one missing update can cost that much.
         longer = (simulate(subject, faults, rounds=LONG_STOPS[stop]) for faults in (network, {}))

@@ -5,6 +5,7 @@ import numpy as np
 import pytest
 
 from bosphorus.simulator.cluster.cluster import Cluster, Devices, LinkSettings
+from bosphorus.simulator.cluster.failures.outages import Outage
 from bosphorus.simulator.cluster.networking.network import Network
 from bosphorus.simulator.collectives import Ranks, pieces
 from bosphorus.simulator.collectives.double_tree import double_binary_tree
@@ -97,6 +98,24 @@ def test_a_fault_in_any_phase_leaves_nothing_behind(tmp_path, fault, at, sharing
             assert -1e-9 <= resent <= in_flight + 1e-9
     assert not fabric.active
     assert fabric.links['bytes'].sum() == pytest.approx(2 * fabric.totals['bytes'])
+
+
+@pytest.mark.parametrize('mode', ['lockstep', 'rendezvous'])
+@pytest.mark.parametrize('sharing', ['fair', 'none'])
+def test_a_paused_sender_starts_when_its_pause_ends(tmp_path, sharing, mode):
+    schedule, sizes = broadcast(Ranks(RANKS), shape='chain', segments=1), np.array([RATE])
+    entries = np.array([0.0, *[2.0] * (RANKS - 1)])  # the receivers enter during the pause
+    with Recorder(tmp_path, NOTHING) as recorder:
+        cluster, _, done, exits = start(
+            recorder, schedule, sizes, entries, sharing=sharing, messaging=mode
+        )
+        outage = Outage(cluster, 0)
+        cluster.transitions.call_at(1.0, outage.begin)
+        cluster.transitions.call_at(7.3, outage.end, heals=True)
+        cluster.clock.run(done)
+    entries[0] = 7.3
+    assert exits == pytest.approx(recurrence(cluster.fabric.table, schedule, sizes, entries, mode))
+    assert not cluster.fabric.totals['lost']
 
 
 @pytest.mark.parametrize('sharing', ['fair', 'none'])

@@ -8,11 +8,13 @@ from math import inf
 class Collective:
     """A schedule on a `Plain` world, by its rule: ranks enter steps, and both ends must have.
 
+    A paused sender starts nothing, so call `go_on` after a change of rate.
+
     *rows* are (step, source rank, target rank, bytes, reduce).
     """
 
     def __init__(self, world, rows, devices):
-        self.world, self.ranks = world, len(devices)
+        self.world, self.devices, self.ranks = world, devices, len(devices)
         self.ends = [(step, source, target) for step, source, target, _, _ in rows]
         self.tasks = [
             world.task(
@@ -39,6 +41,7 @@ class Collective:
             if (
                 k not in self.begun
                 and min(reached.get(source, -1), reached.get(target, -1)) >= step
+                and self.world.rate[self.devices[source]] > 0
             ):
                 self.begun.add(k)
                 self.world.begin(self.world.now, self.tasks[k])
