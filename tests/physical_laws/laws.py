@@ -308,12 +308,17 @@ def the_total_of_a_plan_adds_the_traffic_of_each_step(seen):
     # Each of 2 layers has 4 all-reduces between 2 GPUs. Two stages exchange one tensor each way.
     per_step = {'tensor_plan': 2 * 4 * 2, 'pipeline_plan': 2}[seen.drawn.training] * activations
     steps = (seen.summary['bytes'] - seen.traced_bytes) / per_step
-    rounds, workers = seen.summary['rounds'], 2
-    crashes = sum(fault.kind == 'crash' for fault in seen.known_faults)
-    if crashes:
-        assert rounds - 1e-9 <= steps <= workers * (rounds + crashes) + 1e-9
-    else:
-        assert steps == approx(workers * rounds)
+    crashes = [fault for fault in seen.known_faults if fault.kind == 'crash']
+    if not crashes:
+        assert steps == approx(2 * seen.summary['rounds'])
+        return
+    spans = [
+        (span.device, sum(f.host == span.device and f.at <= span.start for f in crashes), span.step)
+        for span in seen.spans.query('activity == "compute"').itertuples()
+    ]
+    lives = {(device, life) for device, life, _ in spans}  # only the last step of each can be cut
+    # A step has several spans if it is repeated, but also if a stall splits it.
+    assert len(set(spans)) - len(lives) - 1e-9 <= steps <= len(spans) + 1e-9
 
 
 @law
