@@ -14,7 +14,7 @@ from simpy.events import Event
 
 from bosphorus.simulator.cluster.cluster import Cluster
 from bosphorus.simulator.cluster.failures.absences import Timetable
-from bosphorus.simulator.cluster.failures.permanence import Crash, Target, is_in_order
+from bosphorus.simulator.cluster.failures.permanence import Crash, Pause, Target, is_in_order
 from bosphorus.simulator.cluster.failures.round_events import AfterRounds, TimeOrRounds
 from bosphorus.simulator.cluster.selectors import links_named, nodes_named
 from bosphorus.simulator.diagnostics.notices import warn
@@ -45,6 +45,7 @@ class Outage:
     def __init__(self, cluster: Cluster, device: int, *, crashes: bool = False):
         self._cluster, self._device, self._crashes = cluster, device, crashes
         self._links = links_of_device(cluster, device)
+        self._state = Crash(device) if crashes else Pause(device)
         if type(self) is Outage:  # a subclass may take down something else
             cluster.permanence.outages[self.begin, self.end] = self
 
@@ -52,8 +53,7 @@ class Outage:
         """Take the device down."""
         for link in self._links:
             fail(self._cluster, link)
-        if self._crashes:
-            self._cluster.permanence.record_crash(self._device)
+        self._cluster.permanence.record_stop(self._state)
         self._cluster.stop(self._device, crashes=self._crashes)
 
     def end(self) -> None:
@@ -78,8 +78,7 @@ class Outage:
         """Plan the outages at *times*, and return the restart delay that prolongs each."""
         settings = self._cluster.checkpointing
         delay = settings.restart if self._crashes and settings is not None else 0.0
-        crash = [Crash(self._device)] if self._crashes else []
-        _plan_outages(self._cluster, [*self._links, *crash], times, delay)
+        _plan_outages(self._cluster, [*self._links, self._state], times, delay)
         if self._crashes:
             self._cluster.absences.timetables[self._device].append(timetable)
         return delay

@@ -8,20 +8,29 @@ from __future__ import annotations
 
 import math
 from collections.abc import Callable, Iterable, Sequence
-from typing import Any, NamedTuple, TypeAlias
+from dataclasses import dataclass
+from typing import Any, TypeAlias
 
 from bosphorus.simulator.cluster.engine.clock import Clock
 from bosphorus.simulator.cluster.failures.round_events import AfterRounds
 from bosphorus.simulator.diagnostics.notices import warn
 
 
-class Crash(NamedTuple):
+@dataclass(frozen=True)
+class Crash:
     """The crashed state of a device, which can end while its links stay down."""
 
     device: int
 
 
-Target: TypeAlias = int | Crash  # an integer is a link
+@dataclass(frozen=True)
+class Pause:
+    """The paused state of a device."""
+
+    device: int
+
+
+Target: TypeAlias = int | Crash | Pause  # an integer is a link
 Time: TypeAlias = float | AfterRounds
 
 
@@ -32,6 +41,8 @@ class Permanence:
     ----------
     followers : dict
         The links that stay down for as long as another link is down, or a device is crashed.
+    on_permanent : list of callable
+        Called with the links that are found never to come back.
     outages : dict
         Each `Outage` by its `begin` and `end`, for the plug-ins that pass no `targets` to `act`.
     warning : str
@@ -41,6 +52,7 @@ class Permanence:
     def __init__(self, clock: Clock):
         self.followers: dict[Target, list[int]] = {}
         self.outages: dict[tuple[object, object], Any] = {}
+        self.on_permanent: list[Callable[[set[int]], None]] = []
         self.warning = ''
         self._clock = clock
         self._planned: dict[Target, list[tuple[Time, Time]]] = {}
@@ -62,7 +74,8 @@ class Permanence:
         begin()
         self._failing = outer
         endless = [target for target in failing if self._stays_down(target, until)]
-        links = {target for target in endless if not isinstance(target, Crash)}
+        self._clock.fabric.paused_forever.update(t.device for t in endless if isinstance(t, Pause))
+        links = {target for target in endless if not isinstance(target, Crash | Pause)}
         links.update(link for target in endless for link in self.followers.get(target, ()))
         if links:
             for link in sorted(links):
@@ -70,11 +83,13 @@ class Permanence:
                     self._warn(link)
                 self._down_since[link] = math.inf
             self._clock.fabric.never_restore(self._clock.now, sorted(links))
+            for notify in self.on_permanent:
+                notify(links)
 
-    def record_crash(self, device: int) -> None:
-        """Record that a fault crashes *device*."""
+    def record_stop(self, state: Crash | Pause) -> None:
+        """Record that a fault crashes or pauses a device."""
         if self._failing is not None:
-            self._failing.append(Crash(device))
+            self._failing.append(state)
 
     def record_failure(self, link: int) -> None:
         """Record that a fault takes *link* down, which may be down already."""

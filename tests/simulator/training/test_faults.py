@@ -5,6 +5,7 @@ from pathlib import Path
 import numpy as np
 import pytest
 
+import bosphorus
 from bosphorus.simulator.diagnostics.errors import StalledError
 from bosphorus.simulator.registry import FAULTS, KINDS
 from bosphorus.simulator.seeds import Seeds
@@ -109,6 +110,72 @@ def test_a_permanent_fault_ends_with_a_diagnosis(make_experiment, train, fault, 
     break_(experiment, {fault: FOR_GOOD[fault]})
     with pytest.raises(StalledError, match=r'stalled at .* s: .* wait(s|ing) .* since .* s'):
         train(experiment, kind, **options)
+
+
+# A run that waited for the end of this fault would wait forever if such faults overlapped.
+SLOW_DAY = {'links': '*-*', 'factor': 2, 'at': 0, 'until': 86_400}
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize('kind', OPTIONS)
+@pytest.mark.parametrize('at', [1e-9, 0.001])
+def test_a_permanent_pause_stalls_during_another_fault(make_experiment, train, at, kind):
+    stop, options = rounds(kind, 50)
+    experiment = make_experiment(workers=4, stop=stop)
+    break_(experiment, {'device_down': {'devices': 0, 'at': at}, 'slow_link': SLOW_DAY})
+    with pytest.raises(StalledError):
+        train(experiment, kind, **options)
+    assert experiment.clock.now < SLOW_DAY['until']
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize('workers', [1, 2])
+@pytest.mark.parametrize(
+    'fault',
+    [
+        {'device_down': {'devices': 0}},
+        {'device_down': {'devices': 1}},
+        {'link_down': {'links': '1-*'}},
+    ],
+    ids=['leader', 'member', 'link'],
+)
+def test_a_plan_that_never_continues_stalls_during_another_fault(tmp_path, fault, workers):
+    fault = {name: options | {'at': '1 ms'} for name, options in fault.items()}
+    scenario = {
+        'cluster': {
+            'topology': {'gpu_nodes': {'workers': 2 * workers, 'gpus_per_node': 2}},
+            'device': 'a100_80gb',
+            'faults': [fault, {'slow_link': _quantities(SLOW_DAY)}],
+        },
+        'learning': {'simulate_as': 'gpt2'},
+        'parallelism': {'data': 2, 'global_batch_size': 4},
+        'training': 'all_reduce',
+        'stop': {'steps': 3},
+    }
+    with pytest.raises(bosphorus.BosphorusError, match=r'stalled at \d{1,3}(\.\d+)? s'):
+        bosphorus.run(scenario, out=tmp_path, progress=False)
+
+
+@pytest.mark.slow
+def test_a_failed_link_within_a_worker_does_not_hold_its_messages_to_others(tmp_path):
+    def seconds(*faults):
+        scenario = {
+            'cluster': {
+                'topology': {'gpu_nodes': {'workers': 8, 'gpus_per_node': 2, 'nic': 'per_gpu'}},
+                'link': {'bandwidth': '1 Gb/s'},
+                'device': 'a100_80gb',
+                'faults': [*faults],
+            },
+            'learning': {'simulate_as': 'gpt2'},
+            'parallelism': {'data': 2, 'global_batch_size': 4},
+            'training': 'all_reduce',
+            'stop': {'steps': 1},
+        }
+        run = bosphorus.run(scenario, out=tmp_path / str(len(faults)), progress=False).runs[0]
+        return run.summary['simulated_seconds']
+
+    # The step has been computed by then, and only the all-reduce between the workers is left.
+    assert seconds({'link_down': {'links': '1-8', 'at': '0.5 s'}}) == pytest.approx(seconds())
 
 
 def test_a_collective_names_the_ranks_that_wait(make_experiment, train):

@@ -82,6 +82,7 @@ class GpuGroup:
         cluster.on_return.append(self._returned)
         cluster.fabric.on_device_rate.append(self._rate_changed)
         cluster.fabric.on_link_change.append(self._link_changed)
+        cluster.permanence.on_permanent.append(self._links_lost)
 
     @property
     def nominal(self) -> StepResult:
@@ -238,6 +239,10 @@ class GpuGroup:
         place = np.searchsorted(self._links, link)
         if place < len(self._links) and self._links[place] == link:
             self._schedule_speed_update()
+
+    def _links_lost(self, links: set[int]) -> None:
+        if np.isin([*links], self._links).any():
+            self._cluster.fabric.paused_forever.add(self.leader)
 
     def _schedule_speed_update(self) -> None:
         """Schedule an update of the group's compute speed.

@@ -8,7 +8,7 @@ from math import inf
 class Collective:
     """A schedule on a `Plain` world, by its rule: ranks enter steps, and both ends must have.
 
-    A paused sender starts nothing, so call `go_on` after a change of rate.
+    A stopped sender whose route is down holds it, so call `go_on` after a change of rate.
 
     *rows* are (step, source rank, target rank, bytes, reduce).
     """
@@ -26,7 +26,7 @@ class Collective:
             )
             for _, source, target, size, reduce in rows
         ]
-        self.entered, self.begun, self.exits = set(), set(), {}
+        self.entered, self.held, self.begun, self.exits = set(), set(), set(), {}
         previous = world.on_end
         world.on_end = lambda task: (previous(task), self.go_on())
 
@@ -41,8 +41,11 @@ class Collective:
             if (
                 k not in self.begun
                 and min(reached.get(source, -1), reached.get(target, -1)) >= step
-                and self.world.rate[self.devices[source]] > 0
             ):
+                is_cut = any(self.world.down[link] for link in self.tasks[k].links)
+                if self.world.rate[self.devices[source]] == 0 and (is_cut or k in self.held):
+                    self.held.add(k)
+                    continue
                 self.begun.add(k)
                 self.world.begin(self.world.now, self.tasks[k])
         for rank, step in reached.items():
