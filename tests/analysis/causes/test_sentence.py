@@ -185,6 +185,17 @@ def test_a_slow_worker_is_named(simulate):
     assert sentence(study).endswith('with seven, largely because of slow worker 0.')
 
 
+def test_a_dropped_update_that_shares_the_link_does_not_blame_its_slow_sender(simulate):
+    """Its update of round 4 reaches the server's link 4 us before those of round 5."""
+    cluster = {
+        'topology': {'star': {'workers': 4, 'servers': 1}},
+        'device': {'speed': '20 Mflop/s'},
+    }
+    backup = server(sync={'backup': {'wait_for': 3}})
+    study = simulate('4 Mb/s', '50 us', cluster | slow_worker(5), stop={'time': '236 ms'}, **backup)
+    assert seconds(study.groups[0], 'straggler') == 0
+
+
 @pytest.mark.parametrize(
     ('factor', 'ending'),
     [
