@@ -32,11 +32,14 @@ def randomness_notes(
     has_losses = experiment.cluster.fabric.has_been_lossy or _samples_losses(experiment)
     has_custom_fault = any(fault.is_custom for fault in scenario.cluster.faults)
     is_random = seeds.drawn or has_losses or has_custom_fault
-    is_timing_random = is_random or (
-        learning is not None and timing_depends_on_values(scenario, learning)
+    has_random_end = _samples_who_ends_rounds(scenario)
+    is_timing_random = (
+        is_random
+        or has_random_end
+        or (learning is not None and timing_depends_on_values(scenario, learning))
     )
     has_fixed_volume = (
-        not has_losses
+        not (has_losses or has_random_end)
         and seeds.drawn_purposes <= _PACE_STREAMS
         and _has_fixed_rounds(scenario, experiment)
     )
@@ -45,6 +48,18 @@ def randomness_notes(
         'times_drawn': is_timing_random,
         'volume_drawn': is_timing_random and not has_fixed_volume,
     }
+
+
+def _samples_who_ends_rounds(scenario: Scenario) -> bool:
+    """Return whether the seed decides which of the nodes that keep a model are Byzantine.
+
+    The run ends with the last honest one, and does not count the messages that are still in flight.
+    """
+    keepers = 'servers' if 'servers' in roles_of(scenario.training) else 'workers'
+    section = dict(scenario.adversary or ()).get(keepers)
+    return (
+        section is not None and section.where != 'cut' and bool(section.count or section.fraction)
+    )
 
 
 def _has_fixed_rounds(scenario: Scenario, experiment: Experiment) -> bool:
