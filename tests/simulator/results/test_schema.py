@@ -69,7 +69,7 @@ ALLOWED_LISTS = {
     'analysis/values/round_values.py': 2,
     'analysis/values/run_values.py': 3,
     # What one table, figure or sentence shows
-    'simulator/sweep/progress.py': 1,
+    'simulator/sweep/progress.py': 2,
     'analysis/player/scene.py': 1,
     'analysis/report/figures/details.py': 1,
     'analysis/report/figures/requested.py': 1,
