@@ -8,13 +8,11 @@ from math import inf
 class Collective:
     """A schedule on a `Plain` world, by its rule: ranks enter steps, and both ends must have.
 
-    A stopped sender whose route is down holds it, so call `go_on` after a change of rate.
-
     *rows* are (step, source rank, target rank, bytes, reduce).
     """
 
     def __init__(self, world, rows, devices):
-        self.world, self.devices, self.ranks = world, devices, len(devices)
+        self.world, self.ranks = world, len(devices)
         self.ends = [(step, source, target) for step, source, target, _, _ in rows]
         self.tasks = [
             world.task(
@@ -26,7 +24,7 @@ class Collective:
             )
             for _, source, target, size, reduce in rows
         ]
-        self.entered, self.held, self.begun, self.exits = set(), set(), set(), {}
+        self.entered, self.begun, self.exits = set(), set(), {}
         previous = world.on_end
         world.on_end = lambda task: (previous(task), self.go_on())
 
@@ -42,10 +40,6 @@ class Collective:
                 k not in self.begun
                 and min(reached.get(source, -1), reached.get(target, -1)) >= step
             ):
-                is_cut = any(self.world.down[link] for link in self.tasks[k].links)
-                if self.world.rate[self.devices[source]] == 0 and (is_cut or k in self.held):
-                    self.held.add(k)
-                    continue
                 self.begun.add(k)
                 self.world.begin(self.world.now, self.tasks[k])
         for rank, step in reached.items():

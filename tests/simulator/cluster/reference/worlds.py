@@ -98,8 +98,6 @@ def replay(world):
         else:
             places, options = _parted(arguments)
             getattr(plain, verb)(time, *places, **options)
-            for call in calls:
-                call.go_on()
     plain.run(inf)
     return SimpleNamespace(
         ends=plain.ends,
