@@ -157,12 +157,24 @@ def test_a_plan_that_never_continues_stalls_during_another_fault(tmp_path, fault
 
 
 @pytest.mark.slow
-def test_a_failed_link_within_a_worker_does_not_hold_its_messages_to_others(tmp_path):
+@pytest.mark.parametrize(
+    'earlier',
+    [
+        [],
+        [  # its transfer becomes ready while its route is down
+            {'device_down': {'devices': 2, 'at': '1 ms', 'until': '1 s'}},
+            {'link_down': {'links': '0-12', 'at': '0.6 s', 'until': '2 s'}},
+        ],
+    ],
+)
+def test_a_failed_link_within_a_worker_does_not_hold_its_messages_to_others(tmp_path, earlier):
     def seconds(*faults):
+        faults = (*earlier, *faults)
         scenario = {
             'cluster': {
                 'topology': {'gpu_nodes': {'workers': 8, 'gpus_per_node': 2, 'nic': 'per_gpu'}},
                 'link': {'bandwidth': '1 Gb/s'},
+                'messaging': 'rendezvous',
                 'device': 'a100_80gb',
                 'faults': [*faults],
             },
@@ -176,6 +188,35 @@ def test_a_failed_link_within_a_worker_does_not_hold_its_messages_to_others(tmp_
 
     # The step has been computed by then, and only the all-reduce between the workers is left.
     assert seconds({'link_down': {'links': '1-8', 'at': '0.5 s'}}) == pytest.approx(seconds())
+
+
+def with_a_restart(training, fault):
+    return {
+        'cluster': {
+            'topology': {'star': {'workers': 4}},
+            'device': {'step_time': '5 ms'},
+            'faults': [fault, {'crash': {'devices': 2, 'at': '12 ms', 'until': '500 ms'}}],
+        },
+        'learning': {'data': 'digits', 'model': 'linear', 'optimizer': {'sgd': {'lr': 0.1}}},
+        'training': training,
+        'stop': {'rounds': 5, 'time': '10 h'},
+    }
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize('training', ['all_reduce', 'gossip', {'all_reduce': {'wait_for': 3}}])
+@pytest.mark.parametrize(
+    'fault',
+    [
+        *({'device_down': {'devices': device, 'at': '10 ms'}} for device in (0, 1, 3)),
+        {'link_down': {'links': '2-*', 'at': '10 ms'}},
+    ],
+)
+def test_a_state_transfer_over_a_permanent_outage_is_not_repeated_forever(
+    tmp_path, fault, training
+):
+    with pytest.raises(bosphorus.BosphorusError, match=r'stalled at \d{1,4}(\.\d+)? s'):
+        bosphorus.run(with_a_restart(training, fault), out=tmp_path, progress=False)
 
 
 def test_a_collective_names_the_ranks_that_wait(make_experiment, train):

@@ -9,6 +9,7 @@ from bosphorus.simulator.diagnostics.notices import warn
 from bosphorus.simulator.training.experiment import Experiment
 from bosphorus.simulator.training.nodes.state import NodeState, Roster
 from bosphorus.simulator.training.runtime.execution.lifecycle import Lifecycle
+from bosphorus.simulator.training.runtime.messaging.route_quality import is_cut_forever
 from bosphorus.simulator.training.runtime.messaging.wire import Wire
 from bosphorus.simulator.training.runtime.recovery.redelivery import Redelivery
 from bosphorus.simulator.training.runtime.recovery.snapshot import Snapshot
@@ -30,6 +31,14 @@ class StateTransfer:
         self._wire = wire
         self._lifecycle = lifecycle
         self._redelivery = redelivery
+        self._cut_off: set[tuple[int, int]] = set()  # the IDs of a source and its receiver
+
+    def worth_trying(self, sources: Sequence[NodeState], node: NodeState) -> list[NodeState]:
+        """Return the *sources* except those whose transfer to *node* has met a permanent outage.
+
+        Endless attempts would hide a stall, and keep the node from a source that it can reach.
+        """
+        return [source for source in sources if (source.id, node.id) not in self._cut_off]
 
     def send(
         self,
@@ -62,7 +71,9 @@ class StateTransfer:
             if envelope and state.model is not None:
                 del pending[node.id]
                 on_arrival(node, state)
-            else:  # the source has crashed
+            else:  # the source has crashed, or the network has given the message up
+                if is_cut_forever(self._experiment.cluster, source.device, node.device):
+                    self._cut_off.add((source.id, node.id))
                 on_failure(node)
 
         size = self._experiment.state_bytes((snapshot or Snapshot.of(source)).elements)
