@@ -185,6 +185,18 @@ def test_a_slow_worker_is_named(simulate):
     assert sentence(study).endswith('with seven, largely because of slow worker 0.')
 
 
+@pytest.mark.parametrize('late', ['drop', 'apply'])
+@pytest.mark.parametrize('factor', [3, 8])
+def test_a_late_worker_of_a_partial_all_reduce_is_no_cause(simulate, factor, late):
+    cluster = {'topology': {'star': {'workers': 6}}, 'device': {'step_time': '5 ms'}}
+    training = {'all_reduce': {'wait_for': 5, 'late': late}}
+    study = simulate(
+        '4 Mb/s', cluster=cluster | slow_worker(factor), training=training, stop={'rounds': 12}
+    )
+    assert seconds(study.groups[0], 'straggler') == 0
+    assert seconds(study.groups[0], 'compute') == pytest.approx(5e-3, rel=1e-3)  # from a sample
+
+
 def test_a_dropped_update_that_shares_the_link_does_not_blame_its_slow_sender(simulate):
     """Its update of round 4 reaches the server's link 4 us before those of round 5."""
     cluster = {
