@@ -57,9 +57,9 @@ def _samples_who_ends_rounds(scenario: Scenario) -> bool:
     """
     keepers = 'servers' if 'servers' in roles_of(scenario.training) else 'workers'
     section = dict(scenario.adversary or ()).get(keepers)
-    return (
-        section is not None and section.where != 'cut' and bool(section.count or section.fraction)
-    )
+    if section is None or not section.attacks:
+        return False
+    return section.where != 'cut' and bool(section.count or section.fraction)
 
 
 def _has_fixed_rounds(scenario: Scenario, experiment: Experiment) -> bool:
