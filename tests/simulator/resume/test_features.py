@@ -52,7 +52,7 @@ SCENARIOS = {
     'rendezvous': digits('ddp', cluster={**TWO_SITES, 'messaging': 'rendezvous'}),
     'other_job': digits(
         server(sync='asp'),
-        cluster={'faults': {'other_job': {'nodes': '*', 'bytes': '50 kB', 'at': '1 rounds'}}},
+        cluster={'faults': {'other_job': {'nodes': '0..5', 'bytes': '50 kB', 'at': '1 rounds'}}},
     ),
     'summing_switches': digits(
         'ddp', cluster={**GPU_NODES, 'in_network_reduction': True, 'transport': 'ideal'}

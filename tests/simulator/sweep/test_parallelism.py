@@ -118,4 +118,9 @@ def test_a_real_run_restarts_in_workers_with_the_same_result(tmp_path, monkeypat
         result = CliRunner().invoke(main, [*words, '--jobs', jobs])
         assert result.exit_code == 0
         assert ('continuing in 2 processes' in result.stderr) == (jobs == 'auto')
-    assert lasting(tmp_path / 'auto/a/base') == lasting(tmp_path / '1/a/base')
+    restarted, serial = (
+        {run.name: lasting(run) for run in (tmp_path / jobs).glob('a/base/*/')}
+        for jobs in ('auto', '1')
+    )
+    assert len(serial) == 2
+    assert restarted == serial
