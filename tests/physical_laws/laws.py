@@ -309,9 +309,11 @@ def the_total_of_a_plan_adds_the_traffic_of_each_step(seen):
     per_step = {'tensor_plan': 2 * 4 * 2, 'pipeline_plan': 2}[seen.drawn.training] * activations
     steps = (seen.summary['bytes'] - seen.traced_bytes) / per_step
     crashes = [fault for fault in seen.known_faults if fault.kind == 'crash']
+    rounds, workers = seen.summary['rounds'], 2
     if not crashes:
-        assert steps == approx(2 * seen.summary['rounds'])
+        assert steps == approx(workers * rounds)
         return
+    assert rounds - 1e-9 <= steps <= workers * (rounds + len(crashes)) + 1e-9
     spans = [
         (span.device, sum(f.host == span.device and f.at <= span.start for f in crashes), span.step)
         for span in seen.spans.query('activity == "compute"').itertuples()
