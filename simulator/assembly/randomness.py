@@ -32,7 +32,7 @@ def randomness_notes(
     has_losses = experiment.cluster.fabric.has_been_lossy or _samples_losses(experiment)
     has_custom_fault = any(fault.is_custom for fault in scenario.cluster.faults)
     is_random = seeds.drawn or has_losses or has_custom_fault
-    has_random_end = _samples_who_ends_rounds(scenario)
+    has_random_end = _samples_byzantine_model_holders(scenario)
     is_timing_random = (
         is_random
         or has_random_end
@@ -50,13 +50,13 @@ def randomness_notes(
     }
 
 
-def _samples_who_ends_rounds(scenario: Scenario) -> bool:
+def _samples_byzantine_model_holders(scenario: Scenario) -> bool:
     """Return whether the seed decides which of the nodes that keep a model are Byzantine.
 
     The run ends with the last honest one, and does not count the messages that are still in flight.
     """
-    keepers = 'servers' if 'servers' in roles_of(scenario.training) else 'workers'
-    section = dict(scenario.adversary or ()).get(keepers)
+    role = 'servers' if 'servers' in roles_of(scenario.training) else 'workers'
+    section = dict(scenario.adversary or ()).get(role)
     if section is None or not section.attacks:
         return False
     return section.where != 'cut' and bool(section.count or section.fraction)

@@ -241,6 +241,7 @@ class GpuGroup:
             self._schedule_speed_update()
 
     def _links_lost(self, links: set[int]) -> None:
+        """Record that the group never continues if it needs one of these failed *links*."""
         if np.isin([*links], self._links).any():
             self._cluster.fabric.paused_forever.add(self.leader)
 
