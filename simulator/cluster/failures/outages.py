@@ -53,7 +53,9 @@ class Outage:
         """Take the device down."""
         for link in self._links:
             fail(self._cluster, link)
-        self._cluster.permanence.record_stop(self._state)
+        # A later crash ends even a permanent pause's tasks, and may let the other nodes go on.
+        if self._crashes or self._device not in self._cluster.crashable:
+            self._cluster.permanence.record_stop(self._state)
         self._cluster.stop(self._device, crashes=self._crashes)
 
     def end(self) -> None:

@@ -10,6 +10,7 @@ from bosphorus.simulator.diagnostics.errors import StalledError
 from bosphorus.simulator.registry import FAULTS, KINDS
 from bosphorus.simulator.seeds import Seeds
 from tests.algorithms import BASELINES, FEDERATED, limit_inner_steps
+from tests.physical_laws.clusters import draw
 from tests.simulator.training.conftest import messages, run, short_run
 
 SPECIAL_OPTIONS = {
@@ -188,6 +189,13 @@ def test_a_failed_link_within_a_worker_does_not_hold_its_messages_to_others(tmp_
 
     # The step has been computed by then, and only the all-reduce between the workers is left.
     assert seconds({'link_down': {'links': '1-8', 'at': '0.5 s'}}) == pytest.approx(seconds())
+
+
+@pytest.mark.slow
+def test_a_stopped_worker_whose_crash_is_still_to_come_is_no_stall(tmp_path):
+    """A partition lasts until a permanent crash, after which the other worker continues."""
+    [finished] = bosphorus.run(draw(4542).scenario(), out=tmp_path, progress=False).runs
+    assert finished.summary['rounds'] == 5
 
 
 def with_a_restart(training, fault):
