@@ -1,7 +1,6 @@
 """The peak resident memory per participant, for a model of 5 million parameters on two cores."""
 
 import os
-import resource
 import subprocess
 import sys
 from tempfile import TemporaryDirectory
@@ -43,6 +42,7 @@ def residual_module():
 def print_peak(case, model, workers):
     os.sched_setaffinity(0, sorted(os.sched_getaffinity(0))[:2])
     import bosphorus
+    from bosphorus.simulator.host.memory import peak_memory
 
     training, optimizer, _ = CASES[case]
     scenario = {
@@ -59,7 +59,7 @@ def print_peak(case, model, workers):
     }
     with TemporaryDirectory() as out:
         bosphorus.run(scenario, out=out, progress=False, device='cpu')
-    print(1024 * resource.getrusage(resource.RUSAGE_SELF).ru_maxrss)
+    print(peak_memory())
 
 
 @pytest.mark.skipif(sys.platform != 'linux', reason='It limits the cores of a process')

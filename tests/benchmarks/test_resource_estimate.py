@@ -1,7 +1,7 @@
 """The memory and disk space that `check` predicts, against runs of a narrow ResNet-18."""
 
 import json
-import os
+import re
 import subprocess
 import sys
 import time
@@ -27,6 +27,12 @@ def disk_bytes(folder, pid):
     return 512 * sum({file.st_ino: file.st_blocks for file in files}.values())
 
 
+def memory_bytes(pid):
+    """Return the peak of a process, or 0 if it has ended. `ru_maxrss` would include pytest's."""
+    kilobytes = re.search(r'VmHWM:\s*(\d+)', Path(f'/proc/{pid}/status').read_text())
+    return 1024 * int(kilobytes[1]) if kilobytes else 0
+
+
 @pytest.mark.skipif(sys.platform != 'linux', reason='It reads the open files from /proc')
 @pytest.mark.parametrize('name', STUDIES)
 def test_the_estimates_are_within_a_factor_of_two(name, tmp_path):
@@ -49,15 +55,15 @@ training: {training}
         'scenarios'
     ]
     arguments = [*COMMAND, 'run', str(file), '--out', str(tmp_path), '--no-report', '--jobs', '1']
-    pid = os.posix_spawn(sys.executable, arguments, os.environ)
-    disk = 0
-    while not (ended := os.wait4(pid, os.WNOHANG))[0]:
+    process = subprocess.Popen(arguments)
+    memory = disk = 0
+    while process.poll() is None:
         with suppress(OSError):  # a file has just been removed
-            disk = max(disk, disk_bytes(tmp_path, pid))
+            memory = max(memory, memory_bytes(process.pid))
+            disk = max(disk, disk_bytes(tmp_path, process.pid))
         time.sleep(0.1)
-    _, status, usage = ended
-    assert status == 0
-    measured = {'memory': 1024 * usage.ru_maxrss, 'disk': disk}
+    assert process.returncode == 0
+    measured = {'memory': memory, 'disk': disk}
     for key, size in measured.items():
         print(f'{name}: {key} {size / 1e6:.0f} MB, predicted {checked["host"][key] / 1e6:.0f} MB')
     assert all(0.5 < checked['host'][key] / size < 2 for key, size in measured.items())

@@ -24,6 +24,17 @@ def test_the_process_memory_limit_is_detected():
     assert done.stdout.split() == ['True', str(1_000_000 * 1024)]
 
 
+def test_the_peak_leaves_out_the_program_that_started_this_one():
+    code = (
+        'from bosphorus.simulator.host.memory import peak_memory; '
+        'before = peak_memory(); b"x" * 10**8; print(peak_memory() - before)'
+    )
+    held = b'x' * (4 * 10**8)  # as in a notebook that starts the command
+    growth = float(subprocess.check_output([sys.executable, '-c', code]))
+    del held
+    assert growth == pytest.approx(1e8, rel=0.1)
+
+
 def test_a_file_larger_than_memory_is_rejected_unread(tmp_path):
     file = tmp_path / 'large.csv'
     file.touch()
