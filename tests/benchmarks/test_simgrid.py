@@ -48,7 +48,8 @@ def child_seconds():
 def test_an_all_reduce_against_simgrid(guard, request, tmp_path, algorithm, ranks, target):
     link = {'bandwidth': '10 Gb/s', 'latency': '50 us'}
     scenario = {
-        'cluster': {'topology': {'star': {'workers': ranks}}, 'link': link},
+        # SimGrid's max-min model has no headers and no slow start.
+        'cluster': {'topology': {'star': {'workers': ranks}}, 'link': link, 'transport': 'ideal'},
         'training': {'collective': {'algorithm': algorithm, 'bytes': f'{BYTES} B'}},
     }
     simulate = lambda: bosphorus.run(scenario, out=mkdtemp(dir=tmp_path), progress=False)
