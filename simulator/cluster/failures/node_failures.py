@@ -76,6 +76,9 @@ def node_failures(
         for gpus in () if cluster.spare_nodes else nodes:  # a spare would end the absence early
             for gpu in gpus:
                 cluster.absences.timetables[gpu].append(Timetable(listed.get(gpus[0], ())))
+        for start, _, node in failures:
+            for gpu in nodes[node]:
+                cluster.clock.expect_crash(gpu, start)
         events: Iterator[tuple[float, float, int]] = iter(failures)
         if failures and failures[-1][0]:
             cluster.failure_rate += len(failures) / failures[-1][0]

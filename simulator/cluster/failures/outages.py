@@ -53,9 +53,7 @@ class Outage:
         """Take the device down."""
         for link in self._links:
             fail(self._cluster, link)
-        # A later crash ends even a permanent pause's tasks, and may let the other nodes go on.
-        if self._crashes or self._device not in self._cluster.crashable:
-            self._cluster.permanence.record_stop(self._state)
+        self._cluster.permanence.record_stop(self._state)
         self._cluster.stop(self._device, crashes=self._crashes)
 
     def end(self) -> None:
@@ -83,6 +81,9 @@ class Outage:
         _plan_outages(self._cluster, [*self._links, self._state], times, delay)
         if self._crashes:
             self._cluster.absences.timetables[self._device].append(timetable)
+            for at, _ in times if isinstance(times, Sequence) else ():
+                if not isinstance(at, AfterRounds):
+                    self._cluster.clock.expect_crash(self._device, at)
         return delay
 
 

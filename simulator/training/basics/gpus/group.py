@@ -242,8 +242,7 @@ class GpuGroup:
 
     def _links_lost(self, links: set[int]) -> None:
         """Record that the group never continues if it needs one of these failed *links*."""
-        may_crash = self.leader in self._cluster.crashable  # which lets the other workers go on
-        if not may_crash and np.isin([*links], self._links).any():
+        if np.isin([*links], self._links).any():
             self._cluster.fabric.paused_forever.add(self.leader)
 
     def _schedule_speed_update(self) -> None:
