@@ -10,7 +10,6 @@ from bosphorus.simulator.diagnostics.errors import StalledError
 from bosphorus.simulator.registry import FAULTS, KINDS
 from bosphorus.simulator.seeds import Seeds
 from tests.algorithms import BASELINES, FEDERATED, limit_inner_steps
-from tests.physical_laws.clusters import draw
 from tests.simulator.training.conftest import messages, run, short_run
 
 SPECIAL_OPTIONS = {
@@ -194,16 +193,34 @@ def test_a_failed_link_within_a_worker_does_not_hold_its_messages_to_others(tmp_
 @pytest.mark.slow
 def test_a_stopped_worker_whose_crash_is_still_to_come_is_no_stall(tmp_path):
     """A partition lasts until a permanent crash, after which the other worker continues."""
-    [finished] = bosphorus.run(draw(4542).scenario(), out=tmp_path, progress=False).runs
+    scenario = {
+        'cluster': {
+            'topology': {'gpu_nodes': {'workers': 4, 'gpus_per_node': 2}},
+            'device': 'a100_80gb',
+            'faults': [
+                {'partition': {'nodes': [1], 'at': '1 ms', 'until': '3 h'}},
+                {'crash': {'devices': 1, 'at': '2 h'}},
+            ],
+        },
+        'learning': {'simulate_as': 'gpt2'},
+        'parallelism': {'pipeline': 2, 'data': 1, 'global_batch_size': 4},
+        'training': {'all_reduce': {'timeout': '10 s'}},
+        'stop': {'rounds': 5},
+    }
+    [finished] = bosphorus.run(scenario, out=tmp_path, progress=False).runs
     assert finished.summary['rounds'] == 5
 
 
-def with_a_restart(training, fault):
+RESTART = {'crash': {'devices': 2, 'at': '12 ms', 'until': '500 ms'}}
+
+
+def with_faults(training, *faults, **cluster):
     return {
         'cluster': {
             'topology': {'star': {'workers': 4}},
             'device': {'step_time': '5 ms'},
-            'faults': [fault, {'crash': {'devices': 2, 'at': '12 ms', 'until': '500 ms'}}],
+            'faults': [*faults],
+            **cluster,
         },
         'learning': {'data': 'digits', 'model': 'linear', 'optimizer': {'sgd': {'lr': 0.1}}},
         'training': training,
@@ -224,7 +241,67 @@ def test_a_state_transfer_over_a_permanent_outage_is_not_repeated_forever(
     tmp_path, fault, training
 ):
     with pytest.raises(bosphorus.BosphorusError, match=r'stalled at \d{1,4}(\.\d+)? s'):
-        bosphorus.run(with_a_restart(training, fault), out=tmp_path, progress=False)
+        bosphorus.run(with_faults(training, fault, RESTART), out=tmp_path, progress=False)
+
+
+@pytest.mark.slow
+def test_an_earlier_crash_does_not_hide_the_stall_of_a_permanent_pause(tmp_path):
+    scenario = with_faults(
+        'all_reduce',
+        {'crash': {'devices': 0, 'at': '1 ms', 'until': '2 ms'}},
+        {'device_down': {'devices': 0, 'at': '1.5 s'}},
+        {'slow_link': _quantities(SLOW_DAY)},
+        device={'step_time': '1 s'},
+    )
+    with pytest.raises(bosphorus.BosphorusError, match=r'stalled at \d{1,4}(\.\d+)? s'):
+        bosphorus.run(scenario, out=tmp_path, progress=False)
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize('others', [[], [{'slow_link': _quantities(SLOW_DAY)}]])
+def test_the_others_continue_after_a_paused_worker_has_crashed(tmp_path, others):
+    scenario = with_faults(
+        {'all_reduce': {'timeout': '1 s'}},
+        {'device_down': {'devices': 0, 'at': '12 ms'}},
+        {'crash': {'devices': 0, 'at': '2 h'}},
+        *others,
+    )
+    [finished] = bosphorus.run(scenario, out=tmp_path, progress=False).runs
+    assert finished.summary['rounds'] == 5
+    assert finished.summary['simulated_seconds'] == pytest.approx(7200 + 1, abs=0.1)
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize('spines', [(4, 5), (5, 4)])
+def test_a_state_transfer_waits_for_a_detour_that_returns(tmp_path, spines):
+    scenario = with_faults(
+        'all_reduce',
+        {'link_down': {'links': f'2-{spines[0]}', 'at': '10 ms'}},
+        {'link_down': {'links': f'2-{spines[1]}', 'at': '10 ms', 'until': '2 h'}},
+        {'crash': {'devices': 1, 'at': '12 ms', 'until': '500 ms'}},
+        topology={'leaf_spine': {'workers': 2, 'hosts_per_leaf': 1, 'spines': 2}},
+        messaging='lockstep',
+    )
+    [finished] = bosphorus.run(scenario, out=tmp_path, progress=False).runs
+    assert finished.summary['rounds'] == 5
+    assert finished.summary['simulated_seconds'] > 7200
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize('until', ['1 s', '2 h'], ids=['meanwhile', 'after_the_last_attempt'])
+def test_a_restarted_node_recovers_from_a_second_source(tmp_path, until):
+    scenario = with_faults(
+        {'gossip': {'timeout': '1 s'}},
+        {'link_down': {'links': '0-2', 'at': '10 ms'}},
+        {'crash': {'devices': 1, 'at': '11 ms', 'until': until}},
+        RESTART,
+        topology={'complete': {'workers': 3}},
+        device={'step_time': '100 s'},
+    ) | {'stop': {'time': '3 h'}, 'record': {'messages': True}}
+    [finished] = bosphorus.run(scenario, out=tmp_path, progress=False).runs
+    sent = finished.table('messages')
+    copies = sent[(sent['kind'] == 'model') & (sent['target'] == 2) & (sent['delivered_ns'] >= 0)]
+    assert set(copies['source']) == {1}
 
 
 def test_a_collective_names_the_ranks_that_wait(make_experiment, train):

@@ -25,8 +25,15 @@ def transfer_seconds(cluster: Cluster, source: int, target: int, size: float) ->
 
 
 def is_cut_forever(cluster: Cluster, source: int, target: int) -> bool:
-    """Return whether the route between two devices has a failed link that never returns."""
-    return any(map(cluster.permanence.is_down_forever, _links(cluster, source, target).tolist()))
+    """Return whether a link that never returns cuts the route between two devices, and its detours.
+
+    A route stays on such a link for as long as its detours are down too.
+    """
+    is_down_forever = cluster.permanence.is_down_forever
+    if not any(map(is_down_forever, _links(cluster, source, target).tolist())):
+        return False
+    is_lost = np.array([*map(is_down_forever, range(len(cluster.network.source)))])
+    return not cluster.detours.can_avoid(cluster.fabric.route(source, target), is_lost)
 
 
 def _links(cluster: Cluster, source: int, target: int) -> Any:

@@ -45,7 +45,7 @@ class CopyFromPeer:
         ]
         if not peers:
             raise StalledError('The model is lost, because all nodes that held it have crashed.')
-        if not (peers := self._transfer.worth_trying(peers, node)):
+        if not (peers := self._transfer.worth_trying(peers, node, self.recover)):
             return
         peers = [peer for peer in peers if peer.id in in_neighbors] or peers
         earliest = min(peer.round for peer in peers)

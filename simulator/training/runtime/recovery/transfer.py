@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Callable, Sequence
+from functools import partial
 from typing import Any
 
 from bosphorus.simulator.diagnostics.notices import warn
@@ -13,6 +14,9 @@ from bosphorus.simulator.training.runtime.messaging.route_quality import is_cut_
 from bosphorus.simulator.training.runtime.messaging.wire import Wire
 from bosphorus.simulator.training.runtime.recovery.redelivery import Redelivery
 from bosphorus.simulator.training.runtime.recovery.snapshot import Snapshot
+
+NO_SOURCE = None, None
+"""The entry in `Roster.receiving_state` of a node that can reach no holder of its state."""
 
 
 class StateTransfer:
@@ -32,13 +36,21 @@ class StateTransfer:
         self._lifecycle = lifecycle
         self._redelivery = redelivery
         self._cut_off: set[tuple[int, int]] = set()  # the IDs of a source and its receiver
+        self._retries: dict[int, Callable[[], None]] = {}  # by the ID of a node with `NO_SOURCE`
 
-    def worth_trying(self, sources: Sequence[NodeState], node: NodeState) -> list[NodeState]:
+    def worth_trying(
+        self, sources: Sequence[NodeState], node: NodeState, retry: Callable[[NodeState], None]
+    ) -> list[NodeState]:
         """Return the *sources* except those whose transfer to *node* has met a permanent outage.
 
         Endless attempts would hide a stall, and keep the node from a source that it can reach.
+        If none is left, *retry* is called with *node* once another node has recovered.
         """
-        return [source for source in sources if (source.id, node.id) not in self._cut_off]
+        sources = [source for source in sources if (source.id, node.id) not in self._cut_off]
+        if not sources:
+            self._roster.receiving_state[node.id] = NO_SOURCE
+            self._retries[node.id] = partial(retry, node)
+        return sources
 
     def send(
         self,
@@ -100,6 +112,10 @@ class StateTransfer:
         self._redelivery.reconnect(node)
         self._lifecycle.start(node)
         self._redelivery.resend_to(node)
+        for id_ in [*self._retries]:
+            retry = self._retries.pop(id_)
+            if self._roster.receiving_state.get(id_) is NO_SOURCE:  # a crash removes the entry
+                retry()
 
 
 def same_group(member: int, nodes: Sequence[NodeState]) -> Sequence[NodeState]:
