@@ -107,6 +107,10 @@ class Permanence:
         """Return whether *link* is down, and known never to come back."""
         return self._down_since.get(link) == math.inf
 
+    def links_down_forever(self) -> list[int]:
+        """Return the links that are down, and known never to come back."""
+        return [*filter(self.is_down_forever, self._down_since)]
+
     def _stays_down(self, target: Target, since: Time) -> bool:
         """Return whether planned outages keep *target* down forever from *since* on."""
         if since == math.inf:

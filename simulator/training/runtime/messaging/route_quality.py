@@ -25,15 +25,13 @@ def transfer_seconds(cluster: Cluster, source: int, target: int, size: float) ->
 
 
 def is_cut_forever(cluster: Cluster, source: int, target: int) -> bool:
-    """Return whether a link that never returns cuts the route between two devices, and its detours.
-
-    A route stays on such a link for as long as its detours are down too.
-    """
-    is_down_forever = cluster.permanence.is_down_forever
-    if not any(map(is_down_forever, _links(cluster, source, target).tolist())):
+    """Return whether permanent outages cut the route between two devices and all of its detours."""
+    permanence = cluster.permanence
+    if not any(map(permanence.is_down_forever, _links(cluster, source, target).tolist())):
         return False
-    is_lost = np.array([*map(is_down_forever, range(len(cluster.network.source)))])
-    return not cluster.detours.can_avoid(cluster.fabric.route(source, target), is_lost)
+    # A route also stays on a failed link while its detours are only temporarily down.
+    route = cluster.fabric.route(source, target)
+    return not cluster.detours.can_avoid(route, permanence.links_down_forever())
 
 
 def _links(cluster: Cluster, source: int, target: int) -> Any:
