@@ -1,7 +1,6 @@
 """The memory and disk space that `check` predicts, against runs of a narrow ResNet-18."""
 
 import json
-import re
 import subprocess
 import sys
 import time
@@ -9,6 +8,8 @@ from contextlib import suppress
 from pathlib import Path
 
 import pytest
+
+from bosphorus.simulator.remote.remote_task import _peak_memory
 
 STUDIES = {  # workers, training, rounds
     'fedavg_sampled': (100, '{fedavg: {clients_per_round: 10}}', 15),
@@ -25,12 +26,6 @@ def disk_bytes(folder, pid):
     unnamed = [path for path in Path(f'/proc/{pid}/fd').iterdir() if not path.stat().st_nlink]
     files = [path.stat() for path in (*folder.rglob('*'), *unnamed)]
     return 512 * sum({file.st_ino: file.st_blocks for file in files}.values())
-
-
-def memory_bytes(pid):
-    """Return the peak of a process, or 0 if it has ended. `ru_maxrss` would include pytest's."""
-    kilobytes = re.search(r'VmHWM:\s*(\d+)', Path(f'/proc/{pid}/status').read_text())
-    return 1024 * int(kilobytes[1]) if kilobytes else 0
 
 
 @pytest.mark.skipif(sys.platform != 'linux', reason='It reads the open files from /proc')
@@ -58,8 +53,8 @@ training: {training}
     process = subprocess.Popen(arguments)
     memory = disk = 0
     while process.poll() is None:
+        memory = max(memory, _peak_memory(process.pid))  # `ru_maxrss` would include pytest's
         with suppress(OSError):  # a file has just been removed
-            memory = max(memory, memory_bytes(process.pid))
             disk = max(disk, disk_bytes(tmp_path, process.pid))
         time.sleep(0.1)
     assert process.returncode == 0
