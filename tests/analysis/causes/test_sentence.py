@@ -186,12 +186,13 @@ def test_a_slow_worker_is_named(simulate):
 
 
 @pytest.mark.parametrize('late', ['drop', 'apply'])
-@pytest.mark.parametrize('factor', [3, 8])
-def test_a_late_worker_of_a_partial_all_reduce_is_no_cause(simulate, factor, late):
+@pytest.mark.parametrize(('factor', 'rounds'), [(3, 12), (8, 12), (2, 1), (5, 2)])
+def test_a_late_worker_of_a_partial_all_reduce_is_no_cause(simulate, factor, rounds, late):
+    """In the short runs, its first gradient ends during the last all-reduce."""
     cluster = {'topology': {'star': {'workers': 6}}, 'device': {'step_time': '5 ms'}}
     training = {'all_reduce': {'wait_for': 5, 'late': late}}
     study = simulate(
-        '4 Mb/s', cluster=cluster | slow_worker(factor), training=training, stop={'rounds': 12}
+        '4 Mb/s', cluster=cluster | slow_worker(factor), training=training, stop={'rounds': rounds}
     )
     assert seconds(study.groups[0], 'straggler') == 0
     assert seconds(study.groups[0], 'compute') == pytest.approx(5e-3, rel=1e-3)  # from a sample
