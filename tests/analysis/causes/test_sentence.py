@@ -376,6 +376,16 @@ def test_a_client_with_more_data_is_not_called_slow(simulate, clients):
     )
 
 
+@pytest.mark.parametrize('crashed', ['3', '1..3'])
+def test_a_step_that_a_crash_cut_short_does_not_make_the_others_slow(simulate, crashed):
+    cluster = {
+        'topology': {'star': {'workers': 4, 'servers': 1}},
+        'faults': [{'crash': {'devices': crashed, 'at': '0.1 ms'}}],
+    }
+    study = simulate(cluster=cluster, **server(sync={'bsp': {'timeout': '2 ms'}}))
+    assert seconds(study.groups[0], 'straggler') == 0
+
+
 @pytest.mark.parametrize('at', ['0 s', '0.5 ms', '2 rounds'])
 def test_a_crash_that_narrows_a_gap_is_not_called_its_cause(simulate, at):
     """After the crash, the backup workers' quorum needs the slow worker."""
