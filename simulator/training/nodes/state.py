@@ -239,7 +239,7 @@ class Roster:
         self.excluded: set[int] = set()  # departed, or excluded by honest nodes
         self.missing: dict[int, float] = {}  # crashed members that others wait for: crash time
         self.waiting: list[int] = []  # recovered, waiting for the next round
-        self.receiving_state: dict[int, Any] = {}  # recovered, with a state transfer in progress
+        self.receiving_state: dict[int, Any] = {}  # restarted, but still without its state
         self.rejoined_in: dict[int, int] = {}  # first round of each node after its recovery
 
     def on_device(self, device: int) -> list[NodeState]:

@@ -164,11 +164,12 @@ class Rounds:
 
     def joining(self) -> set[int]:
         """Return the nodes that have restarted after a crash but have not rejoined yet."""
+        joining = {*self._roster.receiving_state}
         if 'collectives' in self._usage.features:
-            return {*self._roster.waiting, *self._roster.receiving_state}
-        if self._may_lack_model and self._cluster.crashable:
-            return {node.id for node in self._finished if node.model is None}
-        return set()
+            joining.update(self._roster.waiting)
+        elif self._may_lack_model and self._cluster.crashable:
+            joining.update(node.id for node in self._finished if node.model is None)
+        return joining
 
     def rejoin(self, node: NodeState, *, repeats_rounds: bool) -> None:
         """Mark a restarted node as having completed the rounds that it missed."""
