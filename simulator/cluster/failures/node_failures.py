@@ -76,9 +76,6 @@ def node_failures(
         for gpus in () if cluster.spare_nodes else nodes:  # a spare would end the absence early
             for gpu in gpus:
                 cluster.absences.timetables[gpu].append(Timetable(listed.get(gpus[0], ())))
-        for start, _, node in failures:
-            for gpu in nodes[node]:
-                cluster.clock.expect_crash(gpu, start)
         events: Iterator[tuple[float, float, int]] = iter(failures)
         if failures and failures[-1][0]:
             cluster.failure_rate += len(failures) / failures[-1][0]
@@ -129,7 +126,7 @@ def _inject(
         start, end, node = failure
         if start > cluster.clock.now:
             resume = partial(_inject, cluster, nodes, failures, [failure], is_listed=is_listed)
-            cluster.transitions.call_at(start, resume)
+            cluster.transitions.call_at(start, resume, crashes=True)
             return
         repairs = cluster.repairs.setdefault(nodes[node][0], [])
         if nodes[node][0] not in cluster.vacancies:

@@ -81,9 +81,6 @@ class Outage:
         _plan_outages(self._cluster, [*self._links, self._state], times, delay)
         if self._crashes:
             self._cluster.absences.timetables[self._device].append(timetable)
-            for at, _ in times if isinstance(times, Sequence) else ():
-                if not isinstance(at, AfterRounds):
-                    self._cluster.clock.expect_crash(self._device, at)
         return delay
 
 
@@ -122,7 +119,8 @@ def act(
             return
         start, stop = window
         if _is_ahead(cluster, start):
-            _call_at(cluster, start, partial(begin_window, start, stop), crashed_device)
+            action = partial(begin_window, start, stop)
+            _call_at(cluster, start, action, crashed_device, crashes=revives)
         else:
             begin_window(start, stop)
 
@@ -172,6 +170,7 @@ def _call_at(
     *,
     heals: bool = False,
     revives: bool = False,
+    crashes: bool = False,
 ) -> None:
     """Schedule *action* at a time or after a round."""
     pending = [action]
@@ -189,7 +188,7 @@ def _call_at(
         cluster.round_events.call_after(moment.count, call_if_safe, ends_fault=heals)
     else:
         time = cluster.clock.now if isinstance(moment, AfterRounds) else moment
-        cluster.transitions.call_at(time, action, heals=heals, revives=revives)
+        cluster.transitions.call_at(time, action, heals=heals, revives=revives, crashes=crashes)
 
 
 def _text(moment: FaultTime) -> str:

@@ -82,9 +82,12 @@ class Permanence:
                 if self._down_since[link] < self._clock.now and not self.warning:
                     self._warn(link)
                 self._down_since[link] = math.inf
-            self._clock.fabric.never_restore(self._clock.now, sorted(links))
-            for notify in self.on_permanent:
+            for notify in self.on_permanent:  # first, so that no message gives up on a detour
                 notify(links)
+            self._clock.fabric.never_restore(self._clock.now, sorted(links))
+            # The other nodes can continue without a crashed device, but wait for one that is only
+            # paused or cut off. A later crash may then be what frees them.
+            self._clock.awaits_crashes |= not any(isinstance(t, Crash) for t in endless)
 
     def record_stop(self, state: Crash | Pause) -> None:
         """Record that a fault crashes or pauses a device."""
@@ -102,14 +105,6 @@ class Permanence:
     def record_repair(self, link: int) -> None:
         """Record that the last active fault of *link* has ended."""
         self._restored_at[link] = self._clock.now
-
-    def is_down_forever(self, link: int) -> bool:
-        """Return whether *link* is down, and known never to come back."""
-        return self._down_since.get(link) == math.inf
-
-    def links_down_forever(self) -> list[int]:
-        """Return the links that are down, and known never to come back."""
-        return [*filter(self.is_down_forever, self._down_since)]
 
     def _stays_down(self, target: Target, since: Time) -> bool:
         """Return whether planned outages keep *target* down forever from *since* on."""

@@ -24,12 +24,18 @@ class Transitions:
         self._deferred: list[Action] | None = None
 
     def call_at(
-        self, time: float, action: Action, *, heals: bool = False, revives: bool = False
+        self,
+        time: float,
+        action: Action,
+        *,
+        heals: bool = False,
+        revives: bool = False,
+        crashes: bool = False,
     ) -> None:
-        """Call *action* at *time*, or now if that has passed. See `Clock.nap` for the flags."""
+        """Call *action* at *time*, or now if that has passed. The flags are `Clock.nap_until`'s."""
         time = max(time, self._clock.now)
         self._scheduled.setdefault(time, []).append((not heals, action))
-        nap = self._clock.nap_until(time, heals=heals, revives=revives)
+        nap = self._clock.nap_until(time, heals=heals, revives=revives, crashes=crashes)
         nap.callbacks.append(self._call_due)
 
     def defer(self, action: Action) -> None:

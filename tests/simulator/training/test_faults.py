@@ -211,6 +211,7 @@ def test_a_stopped_worker_whose_crash_is_still_to_come_is_no_stall(tmp_path):
     assert finished.summary['rounds'] == 5
 
 
+PAUSE = {'device_down': {'devices': 0, 'at': '12 ms'}}
 RESTART = {'crash': {'devices': 2, 'at': '12 ms', 'until': '500 ms'}}
 
 
@@ -259,32 +260,92 @@ def test_an_earlier_crash_does_not_hide_the_stall_of_a_permanent_pause(tmp_path)
 
 @pytest.mark.slow
 @pytest.mark.parametrize('others', [[], [{'slow_link': _quantities(SLOW_DAY)}]])
-def test_the_others_continue_after_a_paused_worker_has_crashed(tmp_path, others):
-    scenario = with_faults(
-        {'all_reduce': {'timeout': '1 s'}},
-        {'device_down': {'devices': 0, 'at': '12 ms'}},
-        {'crash': {'devices': 0, 'at': '2 h'}},
-        *others,
-    )
+@pytest.mark.parametrize('outage', [PAUSE, {'link_down': {'links': '0-4', 'at': '12 ms'}}])
+@pytest.mark.parametrize('period', [None, '24 h'])
+def test_the_others_continue_after_a_silent_worker_has_crashed(tmp_path, period, outage, others):
+    (trace := tmp_path / 'trace.csv').write_text('device,from,to\n0,7200,10000\n')
+    crash = {'churn': {'trace': str(trace)} | ({'period': period} if period else {})}
+    scenario = with_faults({'all_reduce': {'timeout': '1 s'}}, outage, crash, *others)
     [finished] = bosphorus.run(scenario, out=tmp_path, progress=False).runs
     assert finished.summary['rounds'] == 5
     assert finished.summary['simulated_seconds'] == pytest.approx(7200 + 1, abs=0.1)
 
 
 @pytest.mark.slow
-@pytest.mark.parametrize('spines', [(4, 5), (5, 4)])
-def test_a_state_transfer_waits_for_a_detour_that_returns(tmp_path, spines):
+@pytest.mark.parametrize(('paused', 'crashed'), [(0, 1), (1, 0)])
+def test_the_crash_of_any_gpu_of_a_paused_node_frees_the_others(tmp_path, paused, crashed):
     scenario = with_faults(
-        'all_reduce',
-        {'link_down': {'links': f'2-{spines[0]}', 'at': '10 ms'}},
-        {'link_down': {'links': f'2-{spines[1]}', 'at': '10 ms', 'until': '2 h'}},
-        {'crash': {'devices': 1, 'at': '12 ms', 'until': '500 ms'}},
-        topology={'leaf_spine': {'workers': 2, 'hosts_per_leaf': 1, 'spines': 2}},
-        messaging='lockstep',
+        {'all_reduce': {'timeout': '1 s'}},
+        {'device_down': {'devices': paused, 'at': '1 ms'}},
+        {'crash': {'devices': crashed, 'at': '2 h'}},
+        topology={'gpu_nodes': {'workers': 4, 'gpus_per_node': 2}},
+        worker_per_node=True,
     )
     [finished] = bosphorus.run(scenario, out=tmp_path, progress=False).runs
+    assert finished.summary['simulated_seconds'] == pytest.approx(7200 + 1, abs=0.1)
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize(
+    ('times', 'stop'),
+    [({'at': '2 h'}, {'time': '60 s'}), ({'up': '2 h', 'down': '1 h'}, {'rounds': 5})],
+    ids=['after_the_limit', 'recurring'],
+)
+def test_a_crash_that_frees_nobody_does_not_hide_a_stall(tmp_path, times, stop):
+    scenario = with_faults('all_reduce', PAUSE, {'crash': {'devices': 0, **times}})
+    with pytest.raises(bosphorus.BosphorusError, match='stalled at'):
+        bosphorus.run(scenario | {'stop': stop}, out=tmp_path, progress=False)
+
+
+def with_both_spines_down(spines, until, *faults, **cluster):
+    return with_faults(
+        'all_reduce',
+        {'link_down': {'links': f'2-{spines[0]}', 'at': '10 ms'}},
+        {'link_down': {'links': f'2-{spines[1]}', 'at': '10 ms', 'until': until}},
+        *faults,
+        topology={'leaf_spine': {'workers': 2, 'hosts_per_leaf': 1, 'spines': 2}},
+        **cluster,
+    )
+
+
+SECOND_RESTARTS = {'crash': {'devices': 1, 'at': '12 ms', 'until': '500 ms'}}
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize('spines', [(4, 5), (5, 4)])
+@pytest.mark.parametrize('faults', [[], [SECOND_RESTARTS]], ids=['message', 'state'])
+@pytest.mark.parametrize('cluster', [{}, {'messaging': 'lockstep'}])
+def test_a_transfer_waits_for_a_detour_that_returns(tmp_path, cluster, faults, spines):
+    scenario = with_both_spines_down(spines, '2 h', *faults, **cluster)
+    [finished] = bosphorus.run(scenario, out=tmp_path, progress=False).runs
     assert finished.summary['rounds'] == 5
-    assert finished.summary['simulated_seconds'] > 7200
+    assert 7200 < finished.summary['simulated_seconds'] < 7200 + 121  # TCP's longest timeout
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize('spines', [(4, 5), (5, 4)])
+def test_a_detour_whose_repair_waits_for_a_round_is_a_stall(tmp_path, spines):
+    scenario = with_both_spines_down(spines, '4 rounds', SECOND_RESTARTS)
+    with pytest.raises(bosphorus.BosphorusError, match='so the fault never ends'):
+        bosphorus.run(scenario, out=tmp_path, progress=False)
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize('until', [{}, {'until': '4 h'}], ids=['permanent', 'temporary'])
+@pytest.mark.parametrize('cluster', [{}, {'retransmit': {'attempts': 1}}])
+def test_rounds_count_while_a_restarted_peer_cannot_get_its_state(tmp_path, cluster, until):
+    """The other peers take 100 s for a step, and at most 1 s for their timeout."""
+    scenario = with_faults(
+        {'gossip': {'timeout': '1 s'}},
+        {'link_down': {'links': '2-4', 'at': '10 ms', **until}},
+        RESTART,
+        device={'step_time': '100 s'},
+        **cluster,
+    )
+    [finished] = bosphorus.run(
+        scenario | {'stop': {'time': '3 h'}}, out=tmp_path, progress=False
+    ).runs
+    assert 10_800 // 101 <= finished.summary['rounds'] <= 10_800 // 100
 
 
 @pytest.mark.slow

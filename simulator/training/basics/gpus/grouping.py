@@ -58,8 +58,6 @@ def crash_together(cluster: Cluster, gpus: Sequence[int]) -> None:
     outage = Outage(cluster, leader, crashes=True)
     if not cluster.crashable.isdisjoint(gpus):
         cluster.crashable.add(leader)
-    for gpu in cluster.clock.last_crashes.keys() & others:
-        cluster.clock.expect_crash(leader, cluster.clock.last_crashes[gpu])
     links = links_of_device(cluster, leader)
     cluster.permanence.followers.update({Crash(gpu): links for gpu in others})
     cluster.on_crash.append(lambda device: outage.begin() if device in others else None)

@@ -204,6 +204,7 @@ class Scoreboard:
         return not self.ended
 
     def _end_at_time_limit(self, _: object) -> None:
+        self.cluster.clock.awaits_crashes = False  # a crash after the limit is not part of the run
         # Retransmissions to a dead node can outlast the limit, and hide a deadlock from the clock.
         # Unlike `check_last_round`, this test holds whichever faults come after the limit.
         if not self.ended and self.cluster.clock.is_retrying_in_vain():

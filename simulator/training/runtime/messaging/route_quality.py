@@ -24,14 +24,14 @@ def transfer_seconds(cluster: Cluster, source: int, target: int, size: float) ->
     return float(cluster.network.latency[links].sum() + size / bandwidth)
 
 
+def is_cut(cluster: Cluster, source: int, target: int) -> bool:
+    """Return whether a link on the route between two devices is down."""
+    return bool(cluster.fabric.links['down'][_links(cluster, source, target)].any())
+
+
 def is_cut_forever(cluster: Cluster, source: int, target: int) -> bool:
     """Return whether permanent outages cut the route between two devices and all of its detours."""
-    permanence = cluster.permanence
-    if not any(map(permanence.is_down_forever, _links(cluster, source, target).tolist())):
-        return False
-    # A route also stays on a failed link while its detours are only temporarily down.
-    route = cluster.fabric.route(source, target)
-    return not cluster.detours.can_avoid(route, permanence.links_down_forever())
+    return cluster.fabric.is_cut_forever(cluster.fabric.route(source, target))
 
 
 def _links(cluster: Cluster, source: int, target: int) -> Any:

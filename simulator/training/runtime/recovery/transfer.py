@@ -10,7 +10,7 @@ from bosphorus.simulator.diagnostics.notices import warn
 from bosphorus.simulator.training.experiment import Experiment
 from bosphorus.simulator.training.nodes.state import NodeState, Roster
 from bosphorus.simulator.training.runtime.execution.lifecycle import Lifecycle
-from bosphorus.simulator.training.runtime.messaging.route_quality import is_cut_forever
+from bosphorus.simulator.training.runtime.messaging.route_quality import is_cut, is_cut_forever
 from bosphorus.simulator.training.runtime.messaging.wire import Wire
 from bosphorus.simulator.training.runtime.recovery.redelivery import Redelivery
 from bosphorus.simulator.training.runtime.recovery.snapshot import Snapshot
@@ -72,9 +72,14 @@ class StateTransfer:
                 'could do.',
                 kind='assumption_violated',
             )
-        pending = self._roster.receiving_state
+        cluster, pending = self._experiment.cluster, self._roster.receiving_state
+        ends = source.device, node.device
         round_ = None if snapshot is None else snapshot.round
         transfer = round_, object()
+
+        def failed(_: object = None) -> None:
+            if pending.get(node.id) == transfer:
+                on_failure(node)
 
         def ended(envelope: Any = None) -> None:
             if pending.get(node.id) != transfer:
@@ -83,16 +88,18 @@ class StateTransfer:
             if envelope and state.model is not None:
                 del pending[node.id]
                 on_arrival(node, state)
-            else:  # the source has crashed, or the network has given the message up
-                if is_cut_forever(self._experiment.cluster, source.device, node.device):
-                    self._cut_off.add((source.id, node.id))
-                on_failure(node)
+            elif is_cut_forever(cluster, *ends):
+                self._cut_off.add((source.id, node.id))
+                failed()
+            elif is_cut(cluster, *ends) and not cluster.has_crashed(source.device):
+                # Datagrams fail at once, so a long outage would take millions of attempts.
+                cluster.clock.timeout(cluster.fabric.max_resend).callbacks.append(failed)
+            else:  # the source has crashed, or random losses have used up the attempts
+                failed()
 
         size = self._experiment.state_bytes((snapshot or Snapshot.of(source)).elements)
         pending[node.id] = transfer
-        sent = self._experiment.transport.send(
-            source.device, node.device, size, ended, kind='model', step=source.round
-        )
+        sent = self._experiment.transport.send(*ends, size, ended, kind='model', step=source.round)
         sent.callbacks += (ended,)
 
     def is_sending(self, node: NodeState, round_: int) -> bool:
