@@ -7,7 +7,7 @@ import re
 import pytest
 
 import bosphorus
-from bosphorus.analysis.causes.attribution import CAUSES
+from bosphorus.analysis.causes.attribution import CAUSES, gradient_steps
 from bosphorus.analysis.causes.limits import limited_by
 from bosphorus.analysis.causes.selection import main_causes, saving
 from bosphorus.analysis.causes.split import split_rounds
@@ -384,6 +384,13 @@ def test_a_step_that_a_crash_cut_short_does_not_make_the_others_slow(simulate, c
     }
     study = simulate(cluster=cluster, **server(sync={'bsp': {'timeout': '2 ms'}}))
     assert seconds(study.groups[0], 'straggler') == 0
+
+
+def test_a_slow_step_that_a_crash_cut_short_is_still_slow(simulate):
+    crash = {'faults': [{'crash': {'devices': 0, 'at': '5 ms'}}]}
+    study = simulate(cluster=slow_worker(10) | crash, **server(sync={'bsp': {'timeout': '20 ms'}}))
+    [run] = study.runs
+    assert gradient_steps(run).slowdowns == {(0, 1): pytest.approx(5, rel=0.01)}
 
 
 @pytest.mark.parametrize('at', ['0 s', '0.5 ms', '2 rounds'])
