@@ -126,7 +126,7 @@ def _inject(
         start, end, node = failure
         if start > cluster.clock.now:
             resume = partial(_inject, cluster, nodes, failures, [failure], is_listed=is_listed)
-            cluster.transitions.call_at(start, resume, crashes=True)
+            cluster.transitions.call_at(start, resume, crashes=is_listed)
             return
         repairs = cluster.repairs.setdefault(nodes[node][0], [])
         if nodes[node][0] not in cluster.vacancies:

@@ -107,6 +107,7 @@ def act(
     """
     delay = 0.0
     timetable = Timetable(times)
+    is_listed = isinstance(times, Sequence)
     with suppress(TypeError):  # a callable object need not be hashable
         targets = cluster.permanence.outages.get((begin, end), targets)
     if isinstance(targets, Outage):
@@ -120,7 +121,7 @@ def act(
         start, stop = window
         if _is_ahead(cluster, start):
             action = partial(begin_window, start, stop)
-            _call_at(cluster, start, action, crashed_device, crashes=revives)
+            _call_at(cluster, start, action, crashed_device, crashes=revives and is_listed)
         else:
             begin_window(start, stop)
 

@@ -261,10 +261,10 @@ def test_an_earlier_crash_does_not_hide_the_stall_of_a_permanent_pause(tmp_path)
 @pytest.mark.slow
 @pytest.mark.parametrize('others', [[], [{'slow_link': _quantities(SLOW_DAY)}]])
 @pytest.mark.parametrize('outage', [PAUSE, {'link_down': {'links': '0-4', 'at': '12 ms'}}])
-@pytest.mark.parametrize('period', [None, '24 h'])
-def test_the_others_continue_after_a_silent_worker_has_crashed(tmp_path, period, outage, others):
+@pytest.mark.parametrize('kind', ['churn', 'node_failures'])
+def test_the_others_continue_after_a_silent_worker_has_crashed(tmp_path, kind, outage, others):
     (trace := tmp_path / 'trace.csv').write_text('device,from,to\n0,7200,10000\n')
-    crash = {'churn': {'trace': str(trace)} | ({'period': period} if period else {})}
+    crash = {kind: {'trace': str(trace)}}
     scenario = with_faults({'all_reduce': {'timeout': '1 s'}}, outage, crash, *others)
     [finished] = bosphorus.run(scenario, out=tmp_path, progress=False).runs
     assert finished.summary['rounds'] == 5
@@ -295,6 +295,34 @@ def test_a_crash_that_frees_nobody_does_not_hide_a_stall(tmp_path, times, stop):
     scenario = with_faults('all_reduce', PAUSE, {'crash': {'devices': 0, **times}})
     with pytest.raises(bosphorus.BosphorusError, match='stalled at'):
         bosphorus.run(scenario | {'stop': stop}, out=tmp_path, progress=False)
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize('seed', range(5))
+@pytest.mark.parametrize(
+    'crashes',
+    [
+        {'crash': {'devices': '1..3', 'up': '200 h', 'down': '100 h'}},
+        {'node_failures': {'mtbf': '200 h', 'repair': '100 h'}},
+    ],
+)
+def test_random_crashes_do_not_put_off_the_stall_of_a_permanent_outage(tmp_path, crashes, seed):
+    scenario = with_faults('all_reduce', {'link_down': {'links': '0-4', 'at': '12 ms'}}, crashes)
+    scenario |= {'seed': seed, 'stop': {'time': '2400 h'}}
+    with pytest.raises(bosphorus.BosphorusError, match='is down and does not return'):
+        bosphorus.run(scenario, out=tmp_path, progress=False)
+
+
+@pytest.mark.slow
+def test_a_state_transfer_in_datagrams_is_retried_after_the_first_timeout(tmp_path):
+    scenario = with_faults(
+        'all_reduce',
+        {'link_down': {'links': '2-4', 'at': '499 ms', 'until': '501 ms'}},
+        RESTART,
+        retransmit={'attempts': 1, 'timeout': '100 ms'},
+    )
+    [finished] = bosphorus.run(scenario, out=tmp_path, progress=False).runs
+    assert finished.summary['simulated_seconds'] == pytest.approx(0.5 + 0.1 + 3 * 5e-3, abs=5e-3)
 
 
 def with_both_spines_down(spines, until, *faults, **cluster):
