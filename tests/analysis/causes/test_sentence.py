@@ -391,6 +391,7 @@ def test_a_slow_step_that_a_crash_cut_short_is_still_slow(simulate):
     study = simulate(cluster=slow_worker(10) | crash, **server(sync={'bsp': {'timeout': '20 ms'}}))
     [run] = study.runs
     assert gradient_steps(run).slowdowns == {(0, 1): pytest.approx(5, rel=0.01)}
+    assert gradient_steps(run).workers[0] == pytest.approx(5, rel=0.01)
 
 
 @pytest.mark.parametrize('at', ['0 s', '0.5 ms', '2 rounds'])
