@@ -394,6 +394,19 @@ def test_a_slow_step_that_a_crash_cut_short_is_still_slow(simulate):
     assert gradient_steps(run).workers[0] == pytest.approx(5, rel=0.01)
 
 
+@pytest.mark.parametrize('training', ['parameter_server', 'gossip'])
+@pytest.mark.parametrize('crashed', ['0', '1..3'])
+def test_a_step_that_is_repeated_after_a_crash_counts_once(simulate, crashed, training):
+    cluster = {
+        'topology': {'star': {'workers': 4, 'servers': 1}},
+        'faults': [{'crash': {'devices': crashed, 'at': '0.1 ms', 'until': '0.2 ms'}}],
+    }
+    [run] = simulate(cluster=cluster | slow_worker(10), training=training, stop={'rounds': 1}).runs
+    steps = gradient_steps(run)
+    assert steps.slowdowns == {(0, 1): pytest.approx(10, rel=0.01)}
+    assert not steps.are_repeated
+
+
 @pytest.mark.parametrize('at', ['0 s', '0.5 ms', '2 rounds'])
 def test_a_crash_that_narrows_a_gap_is_not_called_its_cause(simulate, at):
     """After the crash, the backup workers' quorum needs the slow worker."""
