@@ -99,7 +99,8 @@ def act(
 
     A fault in rounds acts as soon as the round is complete. The exception is a *crashed_device*
     that is not stateless: that stops or restarts programs, one of which is still executing then.
-    If the end of a window *heals*, a blocked run waits for it.
+    If the end of a window *heals*, a blocked run waits for it. If it *revives* a device and *times*
+    is a list, a run that a permanent outage blocks also waits for its start.
 
     *targets* is what *begin* takes down: an `Outage`, or the indices of links. With it and a list
     of *times*, outages that continue each other forever count as permanent from the first one.
