@@ -38,7 +38,7 @@ class StateTransfer:
         self._redelivery = redelivery
         self._cut_off: set[tuple[int, int]] = set()  # the IDs of a source and its receiver
         self._retries: dict[int, Callable[[], None]] = {}  # by the ID of a node with `NO_SOURCE`
-        self._pauses = defaultdict[int, float](float)  # before a node's last retry, in seconds
+        self._backoffs = defaultdict[int, float](float)  # each node's latest, in seconds
 
     def worth_trying(
         self, sources: Sequence[NodeState], node: NodeState, retry: Callable[[NodeState], None]
@@ -89,7 +89,7 @@ class StateTransfer:
             state = snapshot or Snapshot.of(source)
             if envelope and state.model is not None:
                 del pending[node.id]
-                self._pauses.pop(node.id, None)
+                self._backoffs.pop(node.id, None)
                 on_arrival(node, state)
             elif is_cut_forever(cluster, *ends):
                 self._cut_off.add((source.id, node.id))
@@ -97,8 +97,8 @@ class StateTransfer:
             elif is_cut(cluster, *ends) and not cluster.has_crashed(source.device):
                 # Datagrams fail at once, so a long outage would take millions of attempts.
                 first, longest = cluster.fabric.resend_limits
-                pause = self._pauses[node.id] = min(max(first, 2 * self._pauses[node.id]), longest)
-                cluster.clock.timeout(pause).callbacks.append(failed)
+                self._backoffs[node.id] = min(max(first, 2 * self._backoffs[node.id]), longest)
+                cluster.clock.timeout(self._backoffs[node.id]).callbacks.append(failed)
             else:  # the source has crashed, or random losses have used up the attempts
                 failed()
 
