@@ -1,5 +1,7 @@
 """Fixtures for all tests of the simulator."""
 
+import hashlib
+
 import numpy as np
 import pytest
 
@@ -36,3 +38,24 @@ def run_once(baselines, request):
         return baselines[key]
 
     return call
+
+
+@pytest.fixture(scope='session')
+def lasting():
+    """Return a function that maps the files under a folder to their sha256.
+
+    It leaves out what depends on the machine's speed: files with wall-clock times, and snapshots,
+    which exist only if a run was slow enough.
+    """
+    timed = {'manifest.json', 'summary.json', 'summary.csv'}
+    snapshots = {'resume.db', '.snapshots', '.trainings'}
+
+    def lasting(folder):
+        names = (path.relative_to(folder) for path in sorted(folder.rglob('*')) if path.is_file())
+        return {
+            str(name): hashlib.sha256((folder / name).read_bytes()).hexdigest()
+            for name in names
+            if name.name not in timed and snapshots.isdisjoint(name.parts)
+        }
+
+    return lasting

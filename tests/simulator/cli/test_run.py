@@ -1,7 +1,6 @@
 """`bosphorus run` and `report`, as a user types them."""
 
 import csv
-import hashlib
 import json
 import os
 import re
@@ -58,16 +57,6 @@ def bosphorus(*words):
     return CliRunner().invoke(main, [str(word) for word in words])
 
 
-def lasting(folder):
-    """Digests of the files that carry no wall clock."""
-    timed = {'manifest.json', 'summary.json', 'summary.csv'}
-    return {
-        str(path.relative_to(folder)): hashlib.sha256(path.read_bytes()).hexdigest()
-        for path in sorted(folder.rglob('*'))
-        if path.is_file() and path.name not in timed
-    }
-
-
 @pytest.mark.slow
 def test_a_run_writes_the_documented_files(place):
     result = bosphorus('run', 'small.yaml')
@@ -114,7 +103,7 @@ def test_a_report_may_be_markdown(place, words):
 
 
 @pytest.mark.slow
-def test_a_second_run_reuses_the_results(place, monkeypatch):
+def test_a_second_run_reuses_the_results(place, monkeypatch, lasting):
     bosphorus('run', 'small.yaml', '--no-report')
     monkeypatch.setattr(
         'bosphorus.simulator.scenario.checks.errors.consistency.check', None
@@ -139,7 +128,7 @@ def test_an_edited_question_updates_the_report_without_rerunning(place):
 
 @pytest.mark.slow
 @pytest.mark.usefixtures('no_figures')
-def test_a_damaged_run_is_verified_named_by_reports_and_redone(place):
+def test_a_damaged_run_is_verified_named_by_reports_and_redone(place, lasting):
     bosphorus('run', 'small.yaml', '--no-report')
     result = bosphorus('verify', 'runs')
     assert (result.exit_code, result.stdout) == (0, 'runs: 4 intact, 0 damaged, 0 unfinished\n')
@@ -166,7 +155,7 @@ def test_a_damaged_run_is_verified_named_by_reports_and_redone(place):
 
 
 @pytest.mark.slow
-def test_a_stored_scenario_reruns_to_the_same_traces(place):
+def test_a_stored_scenario_reruns_to_the_same_traces(place, lasting):
     bosphorus('run', 'small.yaml', '--no-report')
     first = min(place.glob('runs/small/ring/*/scenario.yaml'))
     bosphorus('run', first, '--out', 'again', '--no-report')
@@ -326,7 +315,7 @@ def test_the_command_in_a_report_repeats_a_run_that_used_a_plugin(place, monkeyp
 
 
 @pytest.mark.slow
-def test_two_processes_write_the_same_files_as_one_with_plugins(place):
+def test_two_processes_write_the_same_files_as_one_with_plugins(place, lasting):
     (place / 'pair.py').write_text(PLUGIN)
     words = ['run', 'small.yaml', '--set', 'cluster.topology=pair', '--no-report']
     for jobs in (1, 2):

@@ -1,6 +1,5 @@
 """A small real run that a spawned process can import, and jobs that ask for it."""
 
-import hashlib
 import sys
 from importlib import import_module
 from pathlib import Path
@@ -102,20 +101,6 @@ def jobs():
         ]
 
     return jobs
-
-
-@pytest.fixture(scope='session')
-def lasting():
-    """Return the sha256 of the files of a run folder that carry no wall clock, by path."""
-
-    def lasting(folder: Path) -> dict[str, str]:
-        return {
-            str(path.relative_to(folder)): hashlib.sha256(path.read_bytes()).hexdigest()
-            for path in sorted(folder.rglob('*'))
-            if path.is_file() and path.name not in {'manifest.json', 'summary.json'}
-        }
-
-    return lasting
 
 
 @pytest.fixture
