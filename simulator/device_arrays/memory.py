@@ -4,8 +4,7 @@ from __future__ import annotations
 
 import sys
 from collections import OrderedDict
-from collections.abc import Callable, Iterator
-from contextlib import contextmanager
+from collections.abc import Callable
 from functools import cache
 from types import SimpleNamespace
 from typing import Any, TypeAlias, TypeVar
@@ -85,7 +84,6 @@ class DeviceMemory:
         self._used = 0
         self._sizes = OrderedDict[ref[Storage], int]()
         self._freed: list[ref[Storage]] = []
-        self._is_holding = False
 
     def admit(self, storage: Storage) -> None:
         """Count a storage as the most recently used one, and make room for it."""
@@ -106,21 +104,11 @@ class DeviceMemory:
                 return compute(*arguments)
             except Exception as error:  # an error of the product may have PyTorch's as its cause
                 self._forget_freed()
-                if is_last or self._is_holding or not (self._used and is_out_of_gpu_memory(error)):
+                if is_last or not (self._used and is_out_of_gpu_memory(error)):
                     raise
             self.budget = self._used // 2
             self._evict()
             is_last = not self._used  # *compute* uploads its operands again, so some always remain
-
-    @contextmanager
-    def holding(self) -> Iterator[None]:
-        """Let no array leave the device in a `with` block, in which other streams may read it."""
-        self._is_holding = True
-        try:
-            yield
-        finally:
-            self._is_holding = False
-        self._evict()
 
     def upload(self, array: NDArray[Any]) -> Tensor:
         """Return a new tensor with the values of *array*."""
@@ -129,7 +117,7 @@ class DeviceMemory:
 
     def _evict(self, spared: int = 0) -> None:
         self._forget_freed()
-        while self._used > self.budget and len(self._sizes) > spared and not self._is_holding:
+        while self._used > self.budget and len(self._sizes) > spared:
             key, size = self._sizes.popitem(last=False)
             self._used -= size
             if (storage := key()) is not None:

@@ -7,9 +7,8 @@ import sys
 from collections.abc import Callable, Iterator
 from contextlib import ExitStack, _GeneratorContextManager, contextmanager, nullcontext
 from functools import wraps
-from threading import RLock, current_thread, main_thread
+from threading import RLock
 from traceback import walk_tb
-from types import FrameType
 
 _owns_process = False
 
@@ -71,42 +70,39 @@ def _one_torch_thread() -> Iterator[None]:
 
 @contextmanager
 def reproducible_torch() -> Iterator[None]:
-    """Compute with one CPU thread and deterministic convolutions in a `with` block.
+    """Compute with one CPU thread and deterministic float32 convolutions in a `with` block.
 
     The caller's settings are restored afterwards. Decorate every method that computes with this.
     Inside a run, which holds these settings throughout, that costs almost nothing.
     """
-    with _one_torch_thread(), _deterministic_cudnn() if sys.modules.get('torch') else nullcontext():
+    with _one_torch_thread(), _exact_convolutions() if sys.modules.get('torch') else nullcontext():
         yield
 
 
 @process_wide
-def _deterministic_cudnn() -> Iterator[None]:
+def _exact_convolutions() -> Iterator[None]:
     cudnn = sys.modules['torch'].backends.cudnn
-    before, cudnn.deterministic = cudnn.deterministic, True
+    # Since PyTorch 2.9, `allow_tf32` overwrites one precision per operator.
+    operators = [getattr(cudnn, name, None) for name in ('conv', 'rnn')]
+    precisions = [
+        (operator, operator.fp32_precision)
+        for operator in operators
+        if operator is not None and hasattr(operator, 'fp32_precision')
+    ]
+    deterministic = cudnn.deterministic
     try:
+        allow_tf32 = cudnn.allow_tf32
+    except RuntimeError:  # the caller has set the precisions per operator instead
+        allow_tf32 = True
+    try:
+        cudnn.allow_tf32 = False
+        cudnn.deterministic = True
         yield
     finally:
-        cudnn.deterministic = before
-
-
-@contextmanager
-def deferred_interrupts() -> Iterator[None]:
-    """Hold back Ctrl-C and SIGTERM until the end of a `with` block in the main thread."""
-    received: list[int] = []
-
-    def record(number: int, _frame: FrameType | None) -> None:
-        received.append(number)
-
-    numbers = (signal.SIGINT, signal.SIGTERM) if current_thread() is main_thread() else ()
-    handlers = {number: signal.signal(number, record) for number in numbers}
-    try:
-        yield
-    finally:
-        for number, handler in handlers.items():
-            signal.signal(number, handler)
-        for pending in received:
-            signal.raise_signal(pending)
+        cudnn.deterministic = deterministic
+        cudnn.allow_tf32 = allow_tf32
+        for operator, precision in precisions:
+            operator.fp32_precision = precision
 
 
 def raised_by_handler(error: BaseException) -> BaseException | None:

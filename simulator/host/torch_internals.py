@@ -198,12 +198,6 @@ def copy_to_each(tensors: list[Tensor], sources: list[Tensor]) -> None:
         tensor.copy_(source)
 
 
-def free_cublas_workspaces() -> None:
-    """Make each stream allocate a new workspace for its next product, if PyTorch keeps any."""
-    if free := _find('torch._C._cuda_clearCublasWorkspaces'):
-        free()
-
-
 def updates_each(function_name: str) -> bool:
     """Return whether a function of PyTorch updates a list of tensors in place."""
     return function_name.startswith('_foreach_') and function_name.endswith('_')

@@ -16,12 +16,11 @@ from weakref import WeakSet
 
 from bosphorus.simulator.diagnostics.tracebacks import interruption, place_of
 from bosphorus.simulator.host.memory import without_dask_allocator
-from bosphorus.simulator.host.process import deferred_interrupts
 from bosphorus.simulator.host.threads import grant_threads
 from bosphorus.simulator.recording import Progress
 from bosphorus.simulator.recording.curve_points import CurvePoint
 from bosphorus.simulator.sweep.job import Execute, Job, Outcome
-from bosphorus.simulator.sweep.signals import end_with_parent, obey_parent
+from bosphorus.simulator.sweep.signals import deferred_interrupts, end_with_parent, obey_parent
 from bosphorus.simulator.sweep.single_job import one_thread, perform
 
 Prepare = Callable[[], AbstractContextManager[object]]
@@ -108,7 +107,6 @@ def start_worker(execute: Execute, prepare: Prepare | None, *, fork: bool = Fals
         with (
             one_thread(),  # the child keeps this limit, so its BLAS never starts a thread
             without_dask_allocator(),
-            # The hooks of a fork would discard their exceptions. The child sets its own handlers.
             deferred_interrupts() if fork else nullcontext(),
         ):
             process.start()

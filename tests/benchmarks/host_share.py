@@ -78,8 +78,6 @@ class HostClock:
         self._libraries = torch.library.Library('_', 'IMPL'), torch.library.Library('aten', 'IMPL')
         self._libraries[0].fallback(self._run, 'PrivateUse1')
         self._libraries[1].impl('_copy_from', self._copy, 'PrivateUse1')
-        replay = standin.Graph.replay
-        standin.Graph.replay = lambda graph: self.untimed(replay, graph)
 
     def untimed(self, function, /, *args, **kwargs):
         if self._is_paused:

@@ -152,7 +152,6 @@ class FreshBatches:
         self._seed_columns = _SEED_COLUMNS if lazy is not None and lazy.is_random else 0
         self.noise = self._seed_columns + (_CROP_COLUMNS if crop else 0)
         self.triggers: Triggers | None = None
-        self._queued_bytes = 0
 
     def load(self, samples: Samples, rows: Indices, uniform: Floats | None) -> Samples:
         """Return the samples at *rows*, transformed with `noise` numbers per sample."""
@@ -209,23 +208,9 @@ class FreshBatches:
         for start in range(0, len(requests), count):
             yield from self._compute_together(model, samples, requests[start : start + count])
 
-    def queue(
-        self, model: Model, samples: Samples, requests: Sequence[GradientRequest]
-    ) -> Iterator[ResultTuple]:
-        """Like `compute`, but pass on the requests at once if their batches fit in memory."""
-        size = len(requests) * requests[0].batches.size * self._sample_bytes
-        if self._queued_bytes + size > BATCH_BYTES:
-            return self.compute(model, samples, requests)
-        self._queued_bytes += size
-        return self._dequeue(self._compute_together(model, samples, requests), size)
-
-    def _dequeue(self, results: Iterator[ResultTuple], size: int) -> Iterator[ResultTuple]:
-        self._queued_bytes -= size  # when the first result is read, which computes them
-        yield from results
-
     def _compute_together(
         self, model: Model, samples: Samples, requests: Sequence[GradientRequest]
-    ) -> Iterator[ResultTuple]:
+    ) -> list[ResultTuple]:
         rows = np.stack([request.batches for request in requests])
         noises = [request.noise for request in requests if request.noise is not None]
         uniform = None
@@ -238,7 +223,7 @@ class FreshBatches:
             request.batches = own
             if request.noise is not None:
                 request.noise = request.noise[..., : model.noise] if model.noise else None
-        return compute_batch(model, batches, renumbered)
+        return list(compute_batch(model, batches, renumbered))
 
     def _compute_in_parts(
         self, model: Model, samples: Samples, request: GradientRequest, steps: int
@@ -251,7 +236,7 @@ class FreshBatches:
             part.batches = request.batches[span]
             part.noise = None if request.noise is None else request.noise[span]
             part.factors = None if request.factors is None else request.factors[span]
-            result = Result(*next(self._compute_together(model, samples, [part])))
+            result = Result(*self._compute_together(model, samples, [part])[0])
             part.parameters, part.state = result.value, result.state
             if part.statistics is not None:
                 decayed = decay_statistics(part.statistics, result.remains)

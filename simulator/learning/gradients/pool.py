@@ -223,19 +223,11 @@ class GradientPool:
         model, samples, fresh = self.model, self.samples, self._fresh
         if fresh is None:
             return compute_batch(model, samples, requests, among_others=among_others)
-        if among_others and self.lanes:  # the requests of all calls must be queued before any runs
-            return fresh.queue(model, samples, requests)
         if among_others and len(requests) == 1:  # the thread makes the batches too
             return start_in_threads(
                 model, lambda part: list(fresh.compute(model, samples, part)), [requests]
             )
         return fresh.compute(model, samples, requests)
-
-    @property
-    def lanes(self) -> int:
-        """The number of requests that a GPU computes at once, or 0 if it takes turns."""
-        model = _unwrapped(self.model)
-        return model.lanes if is_module_model(model) else 0
 
     def group_size(self, kind: RequestKind, count: int) -> int:
         """Return how many of *count* requests must be passed to `results` together.

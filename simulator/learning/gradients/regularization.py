@@ -124,7 +124,6 @@ class Regularized:
             self.is_vectorized = model.is_vectorized
             self.twin = model.twin
             self.compute_request = partial(model.compute_request, rules=rules)
-            self.compute_on_lanes = partial(model.compute_on_lanes, rules=rules)
         self.inner = model
         self._rules = rules
         self._is_weight = np.zeros(model.dimension, bool)

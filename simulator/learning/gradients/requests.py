@@ -229,8 +229,6 @@ def compute_batch(
         parts = [requests[chunk] for chunk in chunks(len(requests), model.footprint(batch))]
         compute = partial(_compute_chunk, model, samples)
         is_parallel = uses_layers  # vmap changes the process's warning filters
-    elif (queued := module.compute_on_lanes(requests, partial(_load_batches, samples))) is not None:
-        return cast('Iterator[ResultTuple]', queued)
     else:
         parts = [[request] for request in requests]
         compute = partial(_compute_on_device, module, samples)

@@ -9,10 +9,7 @@ from contextlib import ExitStack, contextmanager
 from itertools import count
 from typing import Literal, TypeVar
 
-from bosphorus.simulator.diagnostics.device_errors import (
-    is_out_of_gpu_memory,
-    lacks_deterministic_kernel,
-)
+from bosphorus.simulator.diagnostics.device_errors import lacks_deterministic_kernel
 from bosphorus.simulator.diagnostics.notices import warn
 from bosphorus.simulator.learning.torch_backend.device import Device
 from bosphorus.simulator.learning.torch_backend.seeding import GLOBAL_STATE
@@ -42,8 +39,6 @@ class GpuTasks:
     ----------
     varying : set of str
         The purposes for which an operator has lacked a deterministic kernel.
-    release : callable, optional
-        Frees memory that only serves speed. A full GPU calls it once, before any vector moves.
     """
 
     def __init__(
@@ -53,7 +48,6 @@ class GpuTasks:
         self._shared_variables = shared_variables
         self._is_recurrent = is_recurrent
         self.varying = set[Purpose]()
-        self.release: Callable[[], None] | None = None
 
     def run(self, purpose: Purpose, task: Callable[[], Result]) -> Result:
         """Return the result of *task*."""
@@ -68,17 +62,13 @@ class GpuTasks:
             with self._settings(is_deterministic=purpose not in self.varying):
                 return task()
 
-        while True:
-            try:
-                return attempt() if self.release else self._device.retrying(attempt)
-            except Exception as error:  # an error of the product may have PyTorch's as its cause
-                if self.release and is_out_of_gpu_memory(error):
-                    release, self.release = self.release, None
-                    release()
-                elif purpose not in self.varying and lacks_deterministic_kernel(error):
-                    self.varying.add(purpose)
-                else:
-                    raise
+        try:
+            return self._device.retrying(attempt)
+        except Exception as error:  # an error of the product may have PyTorch's as its cause
+            if purpose in self.varying or not lacks_deterministic_kernel(error):
+                raise
+        self.varying.add(purpose)
+        return self._device.retrying(attempt)
 
     def warn_if_varying(self) -> None:
         """Warn after a run. The first task may be a trial, whose warnings are dropped."""

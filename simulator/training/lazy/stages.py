@@ -32,7 +32,6 @@ STAGED_FROM = FUSED_FROM
 
 THREAD_BYTES = 2**25  # of results per thread and stage; smaller stages would save little
 MIN_UTILIZATION = 0.9  # of the threads, as estimated from the workers' samples
-LANE_WORKERS = 16  # keeps the streams of a GPU busy; a constant, as a replay may have other streams
 MAX_EXTRA = 6  # further workers per thread that a stage may take to reach that utilization
 
 
@@ -94,9 +93,6 @@ class Stages:
         threads = 1
         if any(function.uses_threads for function in functions):
             threads = observe(self._journal, thread_count)  # a replay must take the same steps
-        for function in functions:
-            if isinstance(function, Training) and function.pool.lanes:
-                threads = LANE_WORKERS
         plan = _Plan(group_by_depth(pending))
         for vector in filter(ends.__contains__, plan.requirements):
             plan.add(vector)

@@ -259,7 +259,6 @@ def test_vectors_leave_a_full_gpu(run, monkeypatch, traffic, name, operation):
             traffic['calls'] += 1
             raise torch.OutOfMemoryError('CUDA out of memory. Tried to allocate 2.00 GiB.')
 
-    monkeypatch.delattr(standin_device.Backend, 'CUDAGraph')  # a graph allocates nothing
     monkeypatch.setattr(standin_device, 'check_devices', allocate)
     content, failing = scenario(PORTED[name], rounds=4), -1
     traffic.clear()

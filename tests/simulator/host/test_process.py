@@ -244,7 +244,7 @@ def test_a_run_leaves_pytorch_settings_unchanged(overrides, tmp_path):
         run(tmp_path, overrides)
         assert settings() == (3, False, True)
         assert torch.equal(torch.random.get_rng_state(), generator)
-        assert seen == ({(1, True, True)} if 'learning.model' in overrides else set())
+        assert seen == ({(1, True, False)} if 'learning.model' in overrides else set())
     finally:
         torch.set_num_threads(threads)
 

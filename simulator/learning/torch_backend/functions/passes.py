@@ -116,7 +116,7 @@ def _forward(
     replica.clear_gradients()  # a backward pass may have failed for lack of memory
     device.upload(request.weights, replica.vector[request.place])
     if request.statistics is not None:
-        replica.set_statistics(device.floats(request.statistics))
+        replica.set_statistics(request.statistics)
     submodule = replica.module.get_submodule(request.name)
     inputs, targets = request.load()
     tensors = [*map(device.tensor, inputs)]
@@ -140,8 +140,8 @@ def _output_of(graph: _Graph, device: Device, request: PassRequest) -> tuple[Any
             f'node.forward: Expected `{request.name}` to return one floating-point tensor, found '
             f'a `{getattr(output, "dtype", type(output).__name__)}`. Concatenate its outputs.'
         )
-    values = device.copied(output.detach().reshape(-1))
-    return tuple(output.shape), device.result(values, request.weights)
+    values = output.detach().reshape(-1).float()
+    return tuple(output.shape), device.copied_result(values, request.weights)
 
 
 def _take_gradient(leaf: Tensor) -> Tensor:

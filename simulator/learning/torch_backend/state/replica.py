@@ -107,19 +107,20 @@ class Replica:
         """Set the parameters and the running statistics."""
         self.reattach()
         self._device.upload_model(parameters, self.vector)
-        if self._statistics:
-            self.set_statistics(self._device.floats(statistics))
+        self.set_statistics(statistics)
 
-    def set_statistics(self, values: Tensor) -> None:
-        """Set the running statistics from a flat tensor."""
-        targets, sources = [], []
-        parts = values.split(self._sizes) if self._sizes else ()
-        for (buffers, name, (_, shape)), part in zip(self._statistics, parts, strict=True):
-            targets.append(buffer := buffers[name])
-            source = part if len(shape) == 1 else part.view(shape)
-            sources.append(source if buffer.is_floating_point() else source.round())
-        with self._device.torch.no_grad():
-            copy_to_each(targets, sources)
+    def set_statistics(self, statistics: Floats) -> None:
+        """Set the running statistics."""
+        if self._statistics:
+            values = self._device.tensor(np.asarray(statistics, np.float32))
+            targets, sources = [], []
+            parts = values.split(self._sizes)
+            for (buffers, name, (_, shape)), part in zip(self._statistics, parts, strict=True):
+                targets.append(buffer := buffers[name])
+                source = part if len(shape) == 1 else part.view(shape)
+                sources.append(source if buffer.is_floating_point() else source.round())
+            with self._device.torch.no_grad():
+                copy_to_each(targets, sources)
 
     def set_gradients(self, gradient: Tensor, missing: Collection[int]) -> None:
         """Give the parameters views of a flat *gradient*, except those with *missing* indices."""
@@ -158,12 +159,10 @@ class Replica:
 
     def statistics(self) -> Floats:
         """Return the current running statistics."""
-        return self._device.array(self.statistics_tensor()) if self._statistics else _NO_STATISTICS
-
-    def statistics_tensor(self) -> Tensor:
-        """Return the current running statistics as a new flat tensor."""
-        parts = [buffers[name].flatten() for buffers, name, _ in self._statistics]
-        return self._device.torch.cat(parts).detach().float() if parts else self.vector.new_empty(0)
+        parts = [buffers[name].detach().flatten() for buffers, name, _ in self._statistics]
+        if not parts:
+            return _NO_STATISTICS
+        return self._device.array(self._device.torch.cat(parts).float())
 
     def _slot(self, name: str) -> tuple[dict[str, Tensor], str]:
         """Return the dictionary and the key of a buffer, which a module may replace."""

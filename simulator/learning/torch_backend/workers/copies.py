@@ -5,7 +5,6 @@ from __future__ import annotations
 import weakref
 from collections.abc import Callable, Iterator, Sequence
 from contextlib import contextmanager, nullcontext
-from itertools import chain
 from threading import Lock
 from typing import Any, NamedTuple
 from zlib import crc32
@@ -15,7 +14,6 @@ import numpy as np
 from bosphorus.simulator.diagnostics.errors import DataError
 from bosphorus.simulator.learning.arrays import Floats
 from bosphorus.simulator.learning.optimizers.optimizer import Position
-from bosphorus.simulator.learning.torch_backend.capture.graphs import CapturedPass
 from bosphorus.simulator.learning.torch_backend.lightning import loop
 from bosphorus.simulator.learning.torch_backend.lightning.trainer import trainer_of
 from bosphorus.simulator.learning.torch_backend.optimizers.schedulers import Configuration
@@ -93,8 +91,6 @@ class ModuleCopy:
     ----------
     session : Session, optional
         The optimizer that the current task has loaded.
-    captured : CapturedPass, optional
-        The graph of a copy that belongs to a lane.
     """
 
     def __init__(
@@ -107,7 +103,6 @@ class ModuleCopy:
         self.replica, self.module = replica, replica.module
         self.trainer = trainer = trainer_of(self.module)
         self.session: Session | None = None
-        self.captured: CapturedPass | None = None
         self._total_steps = (trainer.total_steps or 0) if trainer else 0
         configurations = [configure(update.make, self.module) for update in updates]
         if trainer and updates:
@@ -278,8 +273,6 @@ class Copies:
         """Discard the copies. One of them may be the template, so it is reset."""
         for copy in self._idle.get(None, ()):
             copy.restore(None)
-        for copy in chain.from_iterable(self._idle.values()):
-            copy.captured = None  # without waiting for the garbage collector
         self._idle.clear()
         self._device.frozen.clear()
 

@@ -29,10 +29,6 @@ from bosphorus.simulator.learning.gradients.requests import (
 from bosphorus.simulator.learning.optimizers.descent import SgdUpdate
 from bosphorus.simulator.learning.optimizers.optimizer import Position, State, Update, module_update
 from bosphorus.simulator.learning.samples.batches import Indices
-from bosphorus.simulator.learning.torch_backend.capture.graphs import (
-    CapturedPass,
-    NotCapturableError,
-)
 from bosphorus.simulator.learning.torch_backend.device import Device, Tensor
 from bosphorus.simulator.learning.torch_backend.inputs import InputFormat, convert_targets
 from bosphorus.simulator.learning.torch_backend.lightning import loop
@@ -70,8 +66,6 @@ class TrainingLoop:
         Whether whole steps are seeded, which keeps other threads waiting.
     uploads_pairs : bool
         Whether the (inputs, targets) of a user's step are uploaded in blocks too, which is faster.
-    is_capturable : bool
-        False once a CUDA graph has failed, or has differed from an eager pass.
     before_step : callable, optional
     has_gradient : Counter
         The number of steps with and without any gradient.
@@ -84,7 +78,6 @@ class TrainingLoop:
     optional: OptionalGradients
     seeds_steps: bool = False
     uploads_pairs: bool = False
-    is_capturable: bool = True
     before_step: Callable[[], None] | None = None
     has_gradient: Counter[bool] = field(default_factory=Counter)
 
@@ -96,19 +89,11 @@ class TrainingLoop:
         statistics: Floats,
         load: LoadBatches,
         rules: Regularization | None,
-        *,
-        may_capture: bool = False,
-    ) -> Callable[[], ResultTuple]:
-        """Compute *request* on a copy that has loaded its weights and these *statistics*.
-
-        Return the function that waits for the device and gives the result. With a built-in
-        optimizer, the copy may serve other requests before that. With *may_capture*, full batches
-        run as a CUDA graph.
-        """
+    ) -> ResultTuple:
+        """Compute *request* on a copy that has loaded its weights and these *statistics*."""
         device, update, state = self.device, request.optimizer.update, request.state
         replica, trainer = copy.replica, copy.trainer
         is_plain = rules is None and not getattr(update, 'weight_decay', 0) and trainer is None
-        is_plain &= not device.is_gpu  # a graph and an eager pass must lead to the same kernels
         optimizer = None if request.optimizer is GRADIENT else self.load(copy, update, state)
         is_seeded = self.seeds_steps
         measuring: Any = request.meter.call if request.meter else nullcontext
@@ -126,76 +111,41 @@ class TrainingLoop:
                     self._seed(request, turn, step) if is_seeded or self.behavior.is_random else 0
                 )
                 with seeded(seed) if is_seeded else nullcontext():
-                    if may_capture and (captured := self._captured(copy, *batches)):
-                        loss, gradient = captured(batches[0].inputs, batches[0].targets, seed)
-                        self.has_gradient[True] += 1
+                    copy.end_batch()  # of a gradient that a server has applied
+                    position = turn.position_after(step)
+                    with measuring():
+                        loss, has_targets, gradients = self._accumulate(
+                            copy, position, batches, seed, missing
+                        )
+                    self.optional.seen.update(missing)
+                    self.has_gradient[len(missing) < len(gradients)] += 1
+                    if has_targets:
                         losses.append(loss)
-                    else:
-                        copy.end_batch()  # of a gradient that a server has applied
-                        position = turn.position_after(step)
-                        with measuring():
-                            loss, has_targets, gradients = self._accumulate(
-                                copy, position, batches, seed, missing
-                            )
-                        self.optional.seen.update(missing)
-                        self.has_gradient[len(missing) < len(gradients)] += 1
-                        losses += [loss] * has_targets
-                        if is_plain and isinstance(update, SgdUpdate):
-                            replica.descend(gradients, update.lr * factor)
-                            del gradients  # or the next backward pass would add a second set
-                            continue
-                        gradient = replica.concatenate(gradients)
-                        del gradients
+                    if is_plain and isinstance(update, SgdUpdate):
+                        replica.descend(gradients, update.lr * factor)
+                        del gradients  # or the next backward pass would add a second set
+                        continue
+                    gradient = replica.concatenate(gradients)
+                    del gradients
                     if rules is not None and loss is not None:
                         _regularize(rules, replica, loss, gradient)
                     if optimizer and (loss is not None or trainer or copy.session):
                         self.optimize(copy, optimizer, gradient, factor, missing)
                         copy.end_batch()
                         gradient = None
-        turn.has_loss |= bool(losses)
-        vector = gradient if optimizer is None else device.copied(replica.vector)
-        running = replica.statistics_tensor() if statistics.size else None
-        loss = self._mean(losses) if losses else None
-        return partial(self._finish, request, optimizer, vector, loss, statistics, running)
-
-    def _finish(
-        self,
-        request: GradientRequest,
-        optimizer: DeviceOptimizer | None,
-        vector: Tensor,
-        loss: Tensor,
-        before: Floats,
-        after: Tensor,
-    ) -> ResultTuple:
-        """Return the result of a request, given the running statistics *before* and *after* it."""
-        state = request.state
         if optimizer is not None and state:
             state = type(state)(*map(freeze_array, optimizer.state()))
-        value = freeze_array(self.device.result(vector, request.parameters))
-        remains = (1 - self.behavior.momentum) ** (len(request.batches) * len(request.passes))
-        added = before
-        if after is not None:
-            added = self.device.array(after) - decay_statistics(before, remains)
-        return value, 0.0 if loss is None else loss.item(), state, freeze_array(added), remains
-
-    def _captured(self, copy: ModuleCopy, batch: _Batch) -> CapturedPass | None:
-        """Return the copy's graph, if it suits *batch*. Each shape would need memory of its own."""
-        targets = batch.samples.targets
-        has_targets = not self.inputs.task.labels or targets.max() >= 0  # see `_lacks_targets`
-        if not (self.is_capturable and has_targets and len(targets) == self.inputs.data.batch_size):
-            return None
-        if copy.captured is None:
-
-            def compute_loss(inputs: Tensor, targets: Tensor) -> Tensor:
-                return self.objective(self.inputs.forward(copy.module, inputs), targets)
-
-            try:
-                copy.captured = CapturedPass(
-                    self.device, copy.replica, compute_loss, batch.inputs, batch.targets
-                )
-            except NotCapturableError:
-                self.is_capturable = False
-        return copy.captured
+        if optimizer is None:
+            value = device.result(gradient, request.parameters)
+        else:
+            value = device.copied_result(replica.vector, request.parameters)
+        turn.has_loss |= bool(losses)
+        mean_loss = self._mean(losses).item() if losses else 0.0
+        remains = (1 - self.behavior.momentum) ** (len(request.batches) * len(passes))
+        added = replica.statistics()
+        if added.size:
+            added = added - decay_statistics(statistics, remains)
+        return freeze_array(value), mean_loss, state, freeze_array(added), remains
 
     def load(self, copy: ModuleCopy, update: Update, state: State) -> DeviceOptimizer:
         """Return an optimizer with this *state*, and let the module's hooks see it."""

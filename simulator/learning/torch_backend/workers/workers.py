@@ -14,7 +14,7 @@ import numpy as np
 from bosphorus.simulator.device_arrays import DeviceArray
 from bosphorus.simulator.diagnostics.notices import collect_warnings
 from bosphorus.simulator.host.process import reproducible_torch
-from bosphorus.simulator.host.torch_internals import global_hooks, replace_values
+from bosphorus.simulator.host.torch_internals import global_hooks
 from bosphorus.simulator.learning.arrays import DIVERGENCE, Floats, freeze_array
 from bosphorus.simulator.learning.data.dataset import Samples
 from bosphorus.simulator.learning.gradients.arguments import (
@@ -35,10 +35,8 @@ from bosphorus.simulator.learning.optimizers.optimizer import (
     Position,
     State,
     Update,
-    is_builtin_update,
     module_update,
 )
-from bosphorus.simulator.learning.torch_backend.capture.lanes import Lanes
 from bosphorus.simulator.learning.torch_backend.device import Tensor
 from bosphorus.simulator.learning.torch_backend.functions import standard_step
 from bosphorus.simulator.learning.torch_backend.functions.meter import Meter
@@ -64,7 +62,6 @@ from bosphorus.simulator.learning.torch_backend.seeding import GeneratorWatch, s
 from bosphorus.simulator.learning.torch_backend.state.modes import start_training
 from bosphorus.simulator.learning.torch_backend.state.references import shared_state
 from bosphorus.simulator.learning.torch_backend.state.replica import Replica
-from bosphorus.simulator.learning.torch_backend.tensors import parameters_of
 from bosphorus.simulator.learning.torch_backend.workers import vectorized
 from bosphorus.simulator.learning.torch_backend.workers.copies import (
     Copies,
@@ -169,7 +166,6 @@ class Workers:
             counter.clear()
         is_checked_in_steps = not self.concurrent and (self.has_state or not self._is_fixed)
         self._loop.before_step = self._invariants.before_step if is_checked_in_steps else None
-        vars(self).pop('lanes', None)
 
     def _optimizers_change_gradients(self) -> bool:
         """Return whether creating them sets a mode, a hook or a flag that only this loop sees."""
@@ -248,51 +244,6 @@ class Workers:
             with in_round(max(1, rounds)):
                 self._invariants.finish(*self.counters)
 
-    @cached_property
-    def lanes(self) -> Lanes | None:
-        """The streams on which requests run as CUDA graphs, if they can, and if one fits."""
-        has_graphs = hasattr(self._device.accelerator, 'CUDAGraph')
-        can_seed = hasattr(self._device.torch.Generator, 'graphsafe_set_state')  # since PyTorch 2.4
-        if not (self._is_fixed and has_graphs and can_seed):
-            return None
-        model_bytes = 4 * sum(layer.parameters for layer in self._behavior.layers)
-        activations = self._behavior.activation_bytes * self._template.inputs.data.batch_size
-        # Its graph and its eager passes each keep activations, their gradients and two vectors.
-        lane_bytes = 4 * activations + 5 * model_bytes
-        lanes = Lanes(self._device, self.gpu_tasks, lane_bytes, 3 * model_bytes)  # as under Adam
-        self.gpu_tasks.release = partial(self._release_graphs, lanes)
-        return lanes if lanes.count else None
-
-    def _release_graphs(self, lanes: Lanes) -> None:
-        """Continue eagerly on one lane, because the GPU is full."""
-        self._loop.is_capturable = False
-        lanes.count = 1
-        self.copies.clear()
-
-    def suits_lanes(self, request: GradientRequest) -> bool:
-        """Return whether a request involves no code of the user's, and no measurement."""
-        is_plain = not (request.turn or request.function or request.meter or request.pass_size)
-        is_builtin = request.optimizer is GRADIENT or is_builtin_update(request.optimizer.update)
-        return is_plain and is_builtin and not self.has_state and self.lanes is not None
-
-    @DIVERGENCE
-    @reproducible_torch()
-    def start_on_lane(
-        self,
-        request: GradientRequest,
-        statistics: Floats,
-        load: LoadBatches,
-        rules: Regularization | None,
-        parameters: Any,
-        lane: int,
-    ) -> Callable[[], ResultTuple]:
-        """Launch a request that `suits_lanes` on the current stream, with its *parameters*."""
-        with self._own_copy(Turn(), parameters, statistics, ('lane', lane)) as copy:
-            finish = self._loop.run(
-                copy, request, Turn(), statistics, load, rules, may_capture=True
-            )
-        return DIVERGENCE(finish)
-
     @_gpu_task
     def train(
         self,
@@ -320,7 +271,7 @@ class Workers:
             is_gradient = request.optimizer is GRADIENT
             if is_gradient and any(update.traits.writes_module for update in self._updates):
                 copy.open_optimizer()  # the module may hold it
-            result = loop.run(copy, request, turn, statistics, load, rules)()
+            result = loop.run(copy, request, turn, statistics, load, rules)
             if not (generators and (self._loop.seeds_steps or generators.has_changed())):
                 if self.has_state:
                     turn.state = (
@@ -485,7 +436,7 @@ class Workers:
             copy.end_batch()
             parts = (is_torch and copy.edited_optimizer()) or parts
             moved, *parts = self._deduplicated(
-                self._device.result(self._device.copied(copy.replica.vector), parameters), *parts
+                self._device.copied_result(copy.replica.vector, parameters), *parts
             )
             turn.state = copy.save()._replace(optimizer=TorchState(*parts) if is_torch else None)
             return moved, type(state)(*parts), copy.replica.statistics()
@@ -518,7 +469,7 @@ class Workers:
             self._loop.optimize(copy, optimizer, self._device.tensor(gradient), factor, missing)
         parts = optimizer.state()
         if is_pure:
-            moved = self._device.result(self._device.copied(replica.vector), parameters)
+            moved = self._device.copied_result(replica.vector, parameters)
             self._latest_step = inputs, (moved, *parts)
         return parts
 
@@ -549,10 +500,8 @@ class Workers:
                     start_training(copy.module)
 
     @contextmanager
-    def _own_copy(
-        self, turn: Turn, parameters: Floats, statistics: Floats, owner: object = None
-    ) -> Iterator[ModuleCopy]:
-        owner = turn.worker if self.has_state and self._has_own_copies else owner
+    def _own_copy(self, turn: Turn, parameters: Floats, statistics: Floats) -> Iterator[ModuleCopy]:
+        owner = turn.worker if self.has_state and self._has_own_copies else None
         with self.copies.borrow(owner) as copy, self._device.torch.enable_grad():
             copy.session = None
             if self.has_state or not self._template.is_copyable:
@@ -575,12 +524,8 @@ class Workers:
         start_training(module)
         if not template.is_copyable:
             move_module(module, self._device.place, template.functions)
-        # Lanes are added during a run. Every task loads its weights, so spare two uploads.
-        is_blank = self._is_fixed and not self._updates
-        for leaf in parameters_of(module, trainable=True).values() if is_blank else ():
-            replace_values(leaf, self._device.torch.empty_like(leaf, device=self._device.place))
         replica = Replica(module, self._behavior.statistics, self._device)
-        if self._start and not is_blank:
+        if self._start:
             replica.load(*self._start)
         shared = [] if template.is_copyable else shared_state(template.functions, module)
         with seeded(0) if self._updates or self._trainer else nullcontext():
