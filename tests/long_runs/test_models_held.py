@@ -12,7 +12,11 @@ from bosphorus.simulator.training.lazy import stages
 from bosphorus.simulator.training.measurement.progress.scoreboard import Scoreboard
 from tests.long_runs.cases import build_scenario
 
-pytestmark = [pytest.mark.slow, pytest.mark.filterwarnings('ignore')]
+pytestmark = [
+    pytest.mark.slow,
+    pytest.mark.filterwarnings('ignore'),
+    pytest.mark.usefixtures('no_timed_flush'),
+]
 
 WIDTH = 400
 MODEL_BYTES = 4 * WIDTH * (WIDTH + 76)

@@ -18,7 +18,7 @@ from bosphorus.simulator.cli import main
 from bosphorus.simulator.training import Scoreboard
 from bosphorus.simulator.training.lazy import stages
 
-pytestmark = [pytest.mark.slow, pytest.mark.usefixtures('no_figures')]
+pytestmark = [pytest.mark.slow, pytest.mark.usefixtures('no_figures', 'no_timed_flush')]
 
 
 @pytest.fixture(autouse=True)
