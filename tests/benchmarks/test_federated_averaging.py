@@ -102,6 +102,7 @@ def test_speed_of_fedavg_with_a_hundred_clients(guard, in_turns, tmp_path, slope
         ('gossip', {'protocol': 'dpsgd'}),
     ],
 )
+@pytest.mark.usefixtures('no_timed_flush')
 def test_memory_grows_with_workers_times_parameters(tmp_path, kind, options):
     """Target: under 6 copies of the model a worker, traces and all."""
     peaks, sizes = [], []

@@ -159,7 +159,7 @@ def test_a_stored_scenario_reruns_to_the_same_traces(place, lasting):
     bosphorus('run', 'small.yaml', '--no-report')
     first = min(place.glob('runs/small/ring/*/scenario.yaml'))
     bosphorus('run', first, '--out', 'again', '--no-report')
-    [second] = place.glob('again/small/base/*')
+    [second] = place.glob('again/small/base/[!.]*')
     assert lasting(second) == lasting(first.parent)
 
 

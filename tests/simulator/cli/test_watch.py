@@ -32,7 +32,7 @@ def place(tmp_path_factory):
 
 @pytest.mark.slow
 def test_the_page_is_written_into_the_folder_of_the_run(place):
-    run = next(place.glob('watched/*/*'))
+    run = next(place.glob('watched/*/[!.]*'))
     result = CliRunner().invoke(main, ['watch', str(run)])
     assert result.exit_code == 0, result.output
     assert result.stdout == f'{run / "watch.html"}\n'
@@ -71,7 +71,7 @@ def test_the_player_of_a_single_variant_or_run_names_its_condition(tmp_path):
 
 
 def test_too_many_selected_variants_are_named(place):
-    result = CliRunner().invoke(main, ['watch', *map(str, place.glob('watched/*/*'))])
+    result = CliRunner().invoke(main, ['watch', *map(str, place.glob('watched/*/[!.]*'))])
     assert result.exit_code == 2
     assert 'Found 5 variants, but at most 4 can be shown at once' in result.output
     assert result.output.count('\n  ') == 5
@@ -82,7 +82,7 @@ def test_selected_variants_are_shown_side_by_side(place, tmp_path):
     """What `watch` and `export --gif` ask for, where there are too many, both take."""
     folder = place / 'of two words'  # which a shell takes for three
     folder.mkdir()
-    for run in sorted(place.glob('watched/*/*')):
+    for run in sorted(place.glob('watched/*/[!.]*')):
         (folder / run.name).symlink_to(run)
     picture = tmp_path / 'round.gif'
     refused = CliRunner().invoke(

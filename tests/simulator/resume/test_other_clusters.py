@@ -87,7 +87,8 @@ def attempts(monkeypatch):
 
 @slow
 @pytest.mark.parametrize('training', ['parameter_server', 'all_reduce', 'gossip', 'fedavg'])
-def test_a_sweep_of_short_runs_trains_once_and_keeps_no_snapshot(training, tmp_path):
+def test_a_sweep_of_short_runs_trains_once_and_keeps_no_snapshot(training, tmp_path, monkeypatch):
+    monkeypatch.setattr(snapshots, 'MIN_CPU_SECONDS', float('inf'))
     _, once = run(scenario(training), tmp_path / 'one')
     swept = scenario(training, vary={'cluster.link.bandwidth': BANDWIDTHS})
     folders, trainings = run(swept, tmp_path / 'runs')

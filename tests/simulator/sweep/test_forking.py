@@ -111,7 +111,7 @@ def assert_clean_exit(command, code, folder):
 
 
 def statuses(folder):
-    manifests = [read_manifest(run) for run in folder.glob('runs/study/base/*')]
+    manifests = [read_manifest(run) for run in folder.glob('runs/study/base/[!.]*')]
     return [manifest['status'] for manifest in sorted(manifests, key=lambda run: run['seed'])]
 
 

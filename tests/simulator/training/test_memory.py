@@ -7,6 +7,8 @@ import pytest
 
 from bosphorus.simulator.learning.models.mlp import mlp
 
+pytestmark = pytest.mark.usefixtures('no_timed_flush')
+
 LARGE = partial(mlp, hidden=[2000])
 
 

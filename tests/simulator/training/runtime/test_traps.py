@@ -124,6 +124,7 @@ def sampled_clients(play, rounds):
 
 
 @pytest.mark.slow
+@pytest.mark.usefixtures('no_timed_flush')
 def test_idle_clients_hold_no_memory_and_keep_their_values(play, monkeypatch):
     sampled_clients(play, 2)  # keeps the imports out of the first measurement
     expected, models_in_memory = sampled_clients(play, 25)
