@@ -1,6 +1,7 @@
 """Fixtures for all tests of the simulator."""
 
 import hashlib
+from pathlib import Path
 
 import numpy as np
 import pytest
@@ -41,21 +42,33 @@ def run_once(baselines, request):
 
 
 @pytest.fixture(scope='session')
-def lasting():
-    """Return a function that maps the files under a folder to their sha256.
+def digests():
+    """Return the sha256 of every file under a folder, by its path in there."""
 
-    It leaves out what depends on the machine's speed: files with wall-clock times, and snapshots,
-    which exist only if a run was slow enough.
+    def digests(folder):
+        return {
+            str(path.relative_to(folder)): hashlib.sha256(path.read_bytes()).hexdigest()
+            for path in sorted(folder.rglob('*'))
+            if path.is_file()
+        }
+
+    return digests
+
+
+@pytest.fixture(scope='session')
+def lasting(digests):
+    """Like `digests`, but without the files that depend on the machine's speed.
+
+    Some contain wall-clock times, and snapshots exist only if a run was slow enough.
     """
     timed = {'manifest.json', 'summary.json', 'summary.csv'}
     snapshots = {'resume.db', '.snapshots', '.trainings'}
 
     def lasting(folder):
-        names = (path.relative_to(folder) for path in sorted(folder.rglob('*')) if path.is_file())
         return {
-            str(name): hashlib.sha256((folder / name).read_bytes()).hexdigest()
-            for name in names
-            if name.name not in timed and snapshots.isdisjoint(name.parts)
+            path: digest
+            for path, digest in digests(folder).items()
+            if Path(path).name not in timed and snapshots.isdisjoint(Path(path).parts)
         }
 
     return lasting

@@ -1,7 +1,5 @@
 """Reading back what was recorded, and batches to record."""
 
-import hashlib
-
 import numpy as np
 import pyarrow.parquet as pq
 import pytest
@@ -23,20 +21,6 @@ def read():
         return columns
 
     return read
-
-
-@pytest.fixture(scope='session')
-def digests():
-    """Return the sha256 of every file under a folder, by its path in there."""
-
-    def digests(folder):
-        return {
-            str(path.relative_to(folder)): hashlib.sha256(path.read_bytes()).hexdigest()
-            for path in sorted(folder.rglob('*'))
-            if path.is_file()
-        }
-
-    return digests
 
 
 @pytest.fixture(scope='session')
