@@ -9,6 +9,7 @@ from tests.compatibility.conftest import ARCHIVES
 
 DIGESTS = {
     '077a498c.tar.xz': '34e1431e1bab9d4e',
+    '1fbde0903.tar.xz': '800af6eb74de96bf',
     '342a059d.tar.xz': '583e6da0a53e292a',
     '386638f7e.tar.xz': 'a3a54f03e067f83b',
     '3d10b382.tar.xz': '3257731df377ef14',

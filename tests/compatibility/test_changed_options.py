@@ -1,4 +1,4 @@
-"""The rows of `format12_options` describe a stored run as it ran."""
+"""The rows of `format13_options` describe a stored run as it ran."""
 
 import json
 
@@ -6,7 +6,7 @@ import pytest
 
 from bosphorus.analysis.reading.load import at, load
 from bosphorus.simulator.results.formats.changed_options import REMOVED, TABLES, fill_old_behavior
-from bosphorus.simulator.results.formats.format12_options import OLD_BEHAVIOR
+from bosphorus.simulator.results.formats.format13_options import OLD_BEHAVIOR
 from bosphorus.simulator.results.formats.releases import FIRST_VERSIONS
 from bosphorus.simulator.results.formats.stored_layout import category_of, expand_alternatives
 from bosphorus.simulator.results.formats.stored_scenarios import current_scenario, scenario_to_rerun
@@ -31,7 +31,7 @@ def missing_rows(released, current, listed):
 def test_new_options_and_changed_defaults_have_their_row(releases):
     released = json.loads((releases / LATEST / 'options.json').read_text('utf-8'))
     rows = [*missing_rows(released, all_options(), dict(expand_alternatives(OLD_BEHAVIOR)))]
-    assert not rows, 'Add to simulator/results/formats/format12_options.py:\n' + '\n'.join(rows)
+    assert not rows, 'Add to simulator/results/formats/format13_options.py:\n' + '\n'.join(rows)
 
 
 def test_an_unlisted_option_yields_the_row_to_add():

@@ -13,14 +13,14 @@ from bosphorus.analysis.arrangement.groups import group
 from bosphorus.plugin import algorithm
 from bosphorus.simulator.cli import main
 from bosphorus.simulator.diagnostics.errors import BosphorusError, RunFolderError
-from bosphorus.simulator.results.formats.format12_options import OLD_BEHAVIOR
+from bosphorus.simulator.results.formats.format13_options import OLD_BEHAVIOR
 from tests.analysis.recomputed.stored import BASE
-from tests.compatibility.conftest import COMMITS, LATEST, RELEASES
+from tests.compatibility.conftest import COMMITS
 from tests.recorded_warnings import recorded_warnings
 
 pytestmark = [pytest.mark.slow, pytest.mark.filterwarnings('ignore::bosphorus.BosphorusWarning')]
 
-NAMES = [RELEASES[LATEST], bosphorus.__version__]
+NAMES = ['0.15.0', bosphorus.__version__]
 
 
 def with_new_seed(release, name, out):
@@ -35,6 +35,7 @@ def with_new_seed(release, name, out):
     [
         *(('0.14.0', name) for name in ('canceled', 'messaging', 'short_keys')),
         *(('0.15.0', name) for name in ('bandwidth_trace', 'personal', 'replayed')),
+        ('0.16.0', 'pairwise'),
     ],
 )
 def test_a_new_seed_is_not_averaged_with_the_stored_ones(releases, tmp_path, version, name):
@@ -51,7 +52,7 @@ def test_a_new_seed_is_not_averaged_with_the_stored_ones(releases, tmp_path, ver
 
 
 def test_no_frame_or_export_has_two_releases_under_one_variant(releases, tmp_path):
-    results = with_new_seed(releases / LATEST, 'personal', tmp_path)
+    results = with_new_seed(releases / COMMITS['0.15.0'], 'personal', tmp_path)
     names = {f'{name}, Bosphorus {release}' for name in ('FedAvg', 'Ditto') for release in NAMES}
     frames = {'totals': results.totals(), 'curves': results.curves()}
     frames['table'] = results.table('rounds')
@@ -69,7 +70,7 @@ def test_no_frame_or_export_has_two_releases_under_one_variant(releases, tmp_pat
 
 
 def test_a_heat_map_does_not_average_releases(releases, tmp_path):
-    results = with_new_seed(releases / LATEST, 'replayed', tmp_path)
+    results = with_new_seed(releases / COMMITS['0.15.0'], 'replayed', tmp_path)
     key = 'cluster.link.bandwidth'
     with pytest.raises(BosphorusError, match='several releases'):
         results.heat_map(key, key)
@@ -85,7 +86,7 @@ def test_a_file_selects_only_the_latest_release_that_has_run_it(releases, tmp_pa
 
 def test_a_report_names_the_releases_and_not_their_defaults(releases, tmp_path, monkeypatch):
     monkeypatch.setitem(OLD_BEHAVIOR, 'cluster.link.upload', '1 Gb/s')
-    results = with_new_seed(releases / LATEST, 'bandwidth_trace', tmp_path)
+    results = with_new_seed(releases / COMMITS['0.15.0'], 'bandwidth_trace', tmp_path)
     labels = {variant.label for variant in group(results.runs)}
     assert labels == {f'bandwidth_trace, Bosphorus {release}' for release in NAMES}
     text = results.report(tmp_path / 'report.md').read_text('utf-8')

@@ -11,7 +11,7 @@ import bosphorus
 from bosphorus.analysis.arrangement.groups import flatten
 from bosphorus.analysis.reading.load import load
 from bosphorus.simulator.diagnostics.errors import ScenarioError
-from bosphorus.simulator.results.formats.format12_options import OLD_BEHAVIOR
+from bosphorus.simulator.results.formats.format13_options import OLD_BEHAVIOR
 from bosphorus.simulator.results.settings import lookup
 from bosphorus.simulator.scenario.load import load as load_scenario
 from tests.compatibility.conftest import COMMITS, LATEST, stored_studies
@@ -21,8 +21,8 @@ pytestmark = pytest.mark.filterwarnings('ignore::bosphorus.BosphorusWarning')
 CORRECTED = Path(__file__).with_name('corrected.txt')
 NOT_RESULTS = {'wall_seconds', 'messages_per_wall_second'}
 STUDIES = [
-    *('assumed_tcp', 'bandwidth_trace', 'own_schedule', 'personal', 'replayed', 'rerouted'),
-    'tasks',
+    *('canceled', 'ddp', 'fragments', 'only_tree', 'pairwise', 'token_plan'),
+    pytest.param('holds', marks=pytest.mark.torch),
 ]
 DELETED = (
     *('cluster.bypass_direct_links', 'learning.regression_split'),

@@ -19,6 +19,7 @@ from bosphorus.simulator.results.formats import (
     format10_options,
     format11_options,
     format12_options,
+    format13_options,
 )
 from bosphorus.simulator.results.formats.stored_layout import (
     LATER_CHOICES,
@@ -38,10 +39,15 @@ TABLES: dict[int, dict[str, Any]] = {
     10: format10_options.OLD_BEHAVIOR,
     11: format11_options.OLD_BEHAVIOR,
     12: format12_options.OLD_BEHAVIOR,
+    13: format13_options.OLD_BEHAVIOR,
 }
 """By run format, the old behavior of the options that the next format added or changed."""
 
-REMOVED: dict[int, dict[str, Any]] = {11: format11_options.REMOVED, 12: format12_options.REMOVED}
+REMOVED: dict[int, dict[str, Any]] = {
+    11: format11_options.REMOVED,
+    12: format12_options.REMOVED,
+    13: format13_options.REMOVED,
+}
 """By run format, the options that the next format deleted."""
 
 # In gossip, `aggregation` is one of these, or otherwise an aggregation rule.

@@ -1,6 +1,6 @@
 """Option values that describe the behavior of 0.13.0, which writes run format 10.
 
-The table is complete. `format12_options` describes its keys and values.
+The table is complete. `format13_options` describes its keys and values.
 """
 
 from typing import Any

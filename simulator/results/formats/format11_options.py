@@ -1,6 +1,6 @@
 """Option values that describe the behavior of 0.14.0, which writes run format 11.
 
-The tables are complete. `format12_options` describes their keys and values.
+The tables are complete. `format13_options` describes their keys and values.
 """
 
 from collections.abc import Callable

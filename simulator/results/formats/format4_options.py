@@ -1,6 +1,6 @@
 """Option values that describe the behavior of 0.4.0, which stored its runs in format 4.
 
-This table is complete. `format12_options` describes the notation.
+This table is complete. `format13_options` describes the notation.
 """
 
 from typing import Any

@@ -20,6 +20,7 @@ FIRST_VERSIONS: Final = {
     11: '0.14.0',
     12: '0.15.0',
     13: '0.16.0',
+    14: '0.17.0',
 }
 """The first version that writes each run format."""
 
