@@ -49,14 +49,17 @@ def shades(values: ArrayLike, kind: Kind, best: str, *, by_column: bool = False)
     table[~np.isfinite(table)] = np.nan
     pick = np.fmax if best == 'highest' else np.fmin
     leaders = pick.reduce(table, axis=0 if by_column else None, initial=np.nan)
+    leader = 'lowest' if best == 'neither' else 'best'
     if kind != 'share' and not (table <= 0).any():
         gaps = np.nan_to_num(np.abs(np.log(table / leaders)))
         span = gaps.max(initial=np.log(_MIN_FACTOR))
         legend = {part: f'{times(np.exp(part * span))}×' for part in _SAMPLES}
-        meaning = 'factor behind the best value'
+        meaning = (
+            'factor above the lowest value' if best == 'neither' else 'factor behind the best value'
+        )
     else:
         gaps = np.nan_to_num(np.abs(table - leaders))
         span = gaps.max(initial=_MIN_DIFFERENCE if kind == 'share' else 0.0) or 1.0
         legend = {part: quantity(part * span, kind, 2) for part in _SAMPLES}
-        meaning = 'difference from the best value'
-    return Shades(gaps / span, legend | {0.0: 'best'}, meaning + ' in the column' * by_column)
+        meaning = f'difference from the {leader} value'
+    return Shades(gaps / span, legend | {0.0: leader}, meaning + ' in the column' * by_column)

@@ -20,6 +20,7 @@ from bosphorus.analysis.arrangement.factors import (
 from bosphorus.analysis.arrangement.groups import Group, plain, request_order
 from bosphorus.analysis.values.run_values import even, value_of
 from bosphorus.simulator.results.measures import default_measure
+from bosphorus.simulator.results.schema.entries import Best
 from bosphorus.simulator.results.what_if import index_file
 
 ROUNDING: Final = 1e-5  # relative effect of summing float32 values in another order
@@ -29,6 +30,18 @@ def latest_comparisons(groups: Sequence[Group]) -> list[Mapping[str, Any]]:
     """Return the `compare` section of the latest request for each scenario."""
     runs = sorted((run for group in groups for run in group.runs), key=request_order)
     return [*{run.name: run.manifest.get('compare') or {} for run in runs}.values()]
+
+
+def stated_direction(by: str, groups: Sequence[Group]) -> Best | None:
+    """Return the direction that `compare.best` states for the metric *by*, if any."""
+    defaults = [
+        name for group in groups for name in group.first.manifest.get('compared_by', {}).values()
+    ]
+    for section in latest_comparisons(groups):
+        if 'best' in section and by in ([section['by']] if 'by' in section else defaults):
+            best: Best = section['best']
+            return best
+    return None
 
 
 def choose_metric(groups: Sequence[Group], *, allow_equal: bool = False) -> str:

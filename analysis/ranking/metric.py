@@ -10,7 +10,7 @@ from bosphorus.analysis.arrangement.groups import Group
 from bosphorus.analysis.metrics import curve
 from bosphorus.analysis.metrics.curves import SUBSTITUTES
 from bosphorus.analysis.metrics.scaling import tokens_per_sample
-from bosphorus.analysis.ranking.default_metric import choose_metric
+from bosphorus.analysis.ranking.default_metric import choose_metric, stated_direction
 from bosphorus.analysis.reading.load import Run
 from bosphorus.analysis.values.run_values import (
     Scope,
@@ -26,6 +26,7 @@ from bosphorus.simulator.diagnostics.errors import BosphorusError
 from bosphorus.simulator.results.measures import (
     CLIENT_COSTS,
     MEASURES,
+    METRICS,
     curve_name,
     is_measure,
     measure_of,
@@ -33,6 +34,7 @@ from bosphorus.simulator.results.measures import (
 )
 from bosphorus.simulator.results.metric_hints import suggest_metrics
 from bosphorus.simulator.results.metric_names import user_metrics
+from bosphorus.simulator.results.schema.entries import Best
 
 _PLAIN_COSTS: Final = {column: name for name, column in CLIENT_COSTS.items()}
 
@@ -44,6 +46,8 @@ def applies(by: str, groups: Sequence[Group]) -> bool:
 
 class Metric:
     """The metric *by* as the runs of *groups* have recorded it, or else their default metric.
+
+    *best* sets the direction of a user's metric.
 
     Attributes
     ----------
@@ -57,7 +61,7 @@ class Metric:
         The target that all runs share, or None if there is no single one among the `targets`.
     """
 
-    def __init__(self, groups: Sequence[Group], by: str = ''):
+    def __init__(self, groups: Sequence[Group], by: str = '', best: Best | None = None):
         custom = declared(groups)
         if by and not is_measure(by) and by not in custom:
             columns = [key for g in groups for key in g.first.summary if applies(key, (g,))]
@@ -70,6 +74,11 @@ class Metric:
         self.column = by if by in _PLAIN_COSTS else common_column(self.by, groups)
         self.measure = custom.get(self.by) or measure_of(self.by)
         self.is_custom = self.by in custom
+        self.is_builtin = self.by in METRICS and not self.is_custom
+        if not self.is_builtin and (best := best or stated_direction(self.by, groups)):
+            self.measure = self.measure._replace(
+                best=best, wins=f'had the {best} {self.measure.title}'
+            )
         self.on_client_splits = self.column != self.by
         is_weighted = self.on_client_splits and any(
             scope_of(self.column, g.first).data == 'label_mix' for g in groups
@@ -81,6 +90,11 @@ class Metric:
         self.targets = {goal for g in groups if (goal := run_target(g.first)) is not None}
         self.target = next(iter(self.targets)) if len(self.targets) == 1 else None
         self._scopes: dict[Run, Scope | None] = {}
+
+    @property
+    def lacks_direction(self) -> bool:
+        """Whether this is a user's metric for which nothing says which values are better."""
+        return not self.is_builtin and self.measure.best == 'neither'
 
     @property
     def scored(self) -> str:

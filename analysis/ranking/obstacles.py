@@ -35,6 +35,8 @@ class Obstacle(NamedTuple):
 def find_obstacle(metric: Metric, groups: Sequence[Group], *, check_data: bool = True) -> Obstacle:
     """Return why *groups* cannot be compared on the *metric*. It is false if they can."""
     by, measure = metric.by, metric.measure
+    if metric.lacks_direction:
+        return Obstacle(f'`{by}` declares no direction', 'set `compare.best`')
     if measure.best == 'neither':
         return Obstacle('neither a higher nor a lower value is better')
     scopes = [scope for group in groups if (scope := metric.scope(group.first))]

@@ -148,17 +148,23 @@ def scope_of(name: str, run: Run) -> Scope:
 
 def declared(groups: Iterable[Group]) -> dict[str, Measure]:
     """Return the user-defined metrics that the runs of *groups* have declared, by name."""
+    scopes = [
+        (name, scope)
+        for group in groups
+        for name, scope in (group.first.summary.get('scopes') or {}).items()
+        if 'best' in scope
+    ]
+    # Only some variants may have the target beside which the direction is stated.
+    directions = {name: scope['best'] for name, scope in scopes if scope['best'] != 'neither'}
     return {
         name: define_custom_measure(
             name,
             _declared_title(name, scope),
             kind=scope['kind'],
-            best=scope['best'],
+            best=directions.get(name, 'neither'),
             data=scope.get('data', ''),
         )
-        for group in groups
-        for name, scope in (group.first.summary.get('scopes') or {}).items()
-        if 'best' in scope
+        for name, scope in scopes
     }
 
 

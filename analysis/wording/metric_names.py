@@ -7,7 +7,7 @@ from typing import Final
 
 from bosphorus.analysis.ranking.metric import Metric
 from bosphorus.analysis.values.scored_data import is_tested_on_training_set, with_actual_data
-from bosphorus.simulator.results.measures import METRICS, measure_of
+from bosphorus.simulator.results.measures import measure_of
 
 _AVERAGED: Final = re.compile('(final |highest )test accuracy')
 
@@ -97,16 +97,6 @@ class MetricNames:
         """The sentence for a study in which every run diverged or missed the target."""
         to_target = self._measure.to_target
         return f'No variant {self.arrives}.' if to_target else 'Every variant diverged.'
-
-    @property
-    def assumption(self) -> str:
-        """A sentence that states which direction was guessed for an undeclared metric, or ''."""
-        if self._metric.by in METRICS or self._metric.is_custom:
-            return ''
-        return (
-            f'The metric `{self._metric.by}` declares no direction, so the {self._measure.best} '
-            'value is assumed to be the best. If it is the worst, record the negated value.'
-        )
 
     def _filled(self, text: str, target: str = '') -> str:
         text = text.replace('{target}', target or self._target_name)

@@ -9,6 +9,7 @@ import numpy as np
 
 from bosphorus.simulator.assembly.cluster import build_straggler
 from bosphorus.simulator.assembly.deployment import simulated_tokens, stop_of
+from bosphorus.simulator.assembly.directions import declared_directions
 from bosphorus.simulator.assembly.initial_model import start_from
 from bosphorus.simulator.assembly.learning import assemble_learning, regularization_of
 from bosphorus.simulator.assembly.lineage import build_ledger
@@ -23,7 +24,6 @@ from bosphorus.simulator.keys.schema import Learning as LearningSection
 from bosphorus.simulator.learning import Learning, Optimizer
 from bosphorus.simulator.learning.torch_backend.detection import (
     is_torch_model,
-    metric_directions,
     optimizer_for,
 )
 from bosphorus.simulator.recording import Progress, Recorder
@@ -44,9 +44,8 @@ def build_experiment(
     cluster = build_cluster(setup, recorder)
     learning = build_learning(setup)
     validation = scenario.learning and scenario.learning.validation
-    directions = metric_directions(learning.model if learning else None)
-    for name, metric in scenario.evaluate.metrics.items():
-        directions = {**directions, name: metric.properties.best}
+    directions = declared_directions(scenario, learning.model if learning else None)
+    directions |= scenario.stated_directions
     scopes = {name: {'best': best} for name, best in directions.items()}
     scoreboard = Scoreboard(
         cluster,
@@ -61,6 +60,7 @@ def build_experiment(
         timing_only=scenario.timing_only,
         checks_target=scenario.evaluate.check_target,
         simulated_tokens=simulated_tokens(scenario, setup.graph),
+        stated_directions=scenario.stated_directions,
     )
     return Experiment(
         scoreboard,

@@ -396,14 +396,16 @@ def _comparison_metric(specs: Sequence[RunSpec], runs: Sequence[Mapping[str, Any
 def _comparison(specs: Sequence[RunSpec], runs: Sequence[Mapping[str, Any]]) -> str:
     """Return a one-line description of the metric used to compare runs."""
     from bosphorus.simulator.results.measures import SEEDS, measure_of, target_of
+    from bosphorus.simulator.scenario.reading.comparison import direction_of
 
     by, why = _comparison_metric(specs, runs)
     target = next(filter(None, (target_of(spec.resolved) for spec in specs)), None)
     title = measure_of(by).title.replace('{target}', str(target))
     if {run['data']['test'] for run in runs if run['data']} == {0}:  # there is no test split
         title = title.replace('test ', 'training ')
-    listed = (spec.scenario.evaluate.metrics.get(by) for spec in specs)
-    best = next((metric.properties.best for metric in listed if metric), measure_of(by).best)
+    directions = (direction_of(spec.scenario, by) for spec in specs)
+    declared = (direction for direction in directions if direction != 'neither')
+    best = specs[0].compare.get('best') or next(declared, 'neither')
     summary = f'compared by {by}: {title}, {best} is best ({why})'
     seeds = len({spec.seed for spec in specs})
     caveat = f'; a significance test requires {SEEDS} seeds unless the results are deterministic'

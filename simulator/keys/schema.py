@@ -63,6 +63,7 @@ from bosphorus.simulator.registry.robust import AppliedTo
 from bosphorus.simulator.results.folder_names import folder_name_error
 from bosphorus.simulator.results.measures import MEASURES, METRICS, SYNONYMS, is_measure
 from bosphorus.simulator.results.metric_hints import suggest_metrics
+from bosphorus.simulator.results.schema.entries import Best
 from bosphorus.simulator.robust.attacks.attack import Knowledge
 from bosphorus.simulator.signatures import Choice
 from bosphorus.simulator.signatures.shape import spellings_of
@@ -604,6 +605,8 @@ class Evaluate(Section):
     A mapping such as `{f1: 0.8}` sets the target for a metric in `also`, for one of the model's
     `Trainable`, or for `average_model_accuracy` or `average_model_loss`.
     """
+    best: Best | None = None
+    """Whether the `highest` or `lowest` value is best, if `target`'s metric declares neither."""
     target_loss: Annotated[float, Gt(0)] | None = None
     """Test loss at which time and traffic to target are recorded. Overrides `target`."""
     also: list[Annotated[Choice, RUN_METRICS]] = Field(default=[])
@@ -631,6 +634,15 @@ class Evaluate(Section):
                 f'`target_loss: {target[min(names)]}` instead.'
             )
         return target
+
+    @model_validator(mode='after')
+    def _require_metric(self) -> Evaluate:
+        if self.best and not isinstance(self.target, Mapping):
+            raise ValueError(
+                '`best` is the direction of a metric in `target`, as in `target: {f1: 0.8}`, but '
+                '`target` names none. Remove it.'
+            )
+        return self
 
 
 _METRICS = [*METRICS, *SYNONYMS]
@@ -675,6 +687,8 @@ class Compare(Section):
 
     `bosphorus check` shows the default, which depends on the scenario.
     """
+    best: Best | None = None
+    """Whether the `highest` or the `lowest` value is best, if the metric declares neither."""
     baseline: str | bool | int | float | list[Any] | None = None
     """A variant, or a varied value, with which all others are compared."""
     reference: InputFile | None = None
@@ -724,6 +738,17 @@ class Scenario(Section):
     @classmethod
     def _implied_defaults(cls, data: Any) -> Any:
         return with_defaults(data, spellings_of(Learning).rename)
+
+    @property
+    def stated_directions(self) -> dict[str, Best]:
+        """The directions in `stop.best` and `evaluate.best`, by the name of the metric."""
+        uses = (self.stop.metric, self.stop.best), (self.evaluate.target, self.evaluate.best)
+        return {
+            name: best
+            for target, best in uses
+            if best and isinstance(target, dict)
+            for name in target
+        }
 
     @property
     def has_steady_state(self) -> bool:

@@ -17,18 +17,19 @@ class MetricProperties(Properties):
 
     Attributes
     ----------
-    best : {'lowest', 'highest'}
-        The direction in which the metric improves, for targets, searches and rankings.
+    best : {'lowest', 'highest'}, optional
+        The direction in which the metric improves. Without it, a scenario must state `best` beside
+        a target, a ranking or a search that uses the metric.
     data : {'training_set', 'test_set'}
         The samples that the metric reads. A search replaces the test set by validation samples.
     """
 
-    best: Literal['lowest', 'highest'] = 'lowest'
+    best: Literal['lowest', 'highest'] | None = None
     data: Literal['training_set', 'test_set'] = 'training_set'
 
     def __post_init__(self) -> None:
         super().__post_init__()
-        if self.best not in ('lowest', 'highest'):
+        if self.best not in ('lowest', 'highest', None):
             raise ValueError(
                 f"MetricProperties: `best` must be 'lowest' or 'highest', found {self.best!r}."
             )

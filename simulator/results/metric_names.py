@@ -24,6 +24,9 @@ RESERVED_METRICS: Final = frozenset(
 and a user's metric may take their place.
 """
 
+VALIDATION_SCORES: Final = ('val_loss', 'val_accuracy')
+"""The reserved names that a `LightningModule` may log, if the run has no validation set."""
+
 
 def user_metrics(summary: Mapping[str, Any]) -> dict[str, Any]:
     """Return the entries of a run's summary that are a user's metrics.

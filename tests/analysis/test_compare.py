@@ -5,9 +5,8 @@ import pytest
 
 from bosphorus.analysis.compare import compare
 from bosphorus.analysis.reading.load import load
-from bosphorus.simulator.diagnostics.notices import BosphorusWarning
+from bosphorus.simulator.diagnostics.errors import BosphorusError
 from tests.analysis.conftest import Log
-from tests.recorded_warnings import recorded_warnings
 
 
 @pytest.fixture(scope='module')
@@ -112,17 +111,29 @@ def test_bounds_decide_the_cost_to_a_chosen_target(make, tmp_path, by, last_miss
     assert ('undecided' in repr(comparison)) != is_decided
 
 
-def test_a_guessed_direction_is_stated(make, tmp_path):
+def make_rewards(make, folder, **manifest):
     for variant, reward in {'good': 9.0, 'bad': 1.0}.items():
-        manifest = {'variant': variant, 'compare': {'by': 'mean_reward'}, 'drawn': False}
+        own = {'variant': variant, 'compare': {'by': 'mean_reward'}, 'drawn': False}
         summary = {'mean_reward': reward, 'mean_staleness': reward}
-        make(tmp_path / variant, manifest=manifest, summary=summary)
-    with recorded_warnings() as caught:
-        compare(tmp_path, by='mean_staleness').improvement('mean_staleness', 'good', 'bad')
-    assert not caught
-    assumption = 'lowest value is assumed to be the best'
-    assert assumption in repr(compare(tmp_path))
-    with pytest.warns(BosphorusWarning, match=assumption):
-        assert 'best first' not in repr(compare(tmp_path, by='mean_reward'))
-    with pytest.warns(BosphorusWarning, match=assumption):
+        make(folder / variant, manifest=own | manifest, summary=summary)
+
+
+def test_a_metric_without_a_direction_has_a_difference_but_no_ranking(make, tmp_path):
+    make_rewards(make, tmp_path)
+    assert compare(tmp_path).improvement('mean_staleness', 'good', 'bad') == 0
+    assert 'declares no direction' in repr(compare(tmp_path))
+    difference = compare(tmp_path).difference('mean_reward', 'good', 'bad')
+    assert (difference.value, difference.significant) == (8, True)
+    with pytest.raises(BosphorusError, match="best='highest'"):
+        compare(tmp_path, by='mean_reward')
+    with pytest.raises(BosphorusError, match="best='highest'"):
         compare(tmp_path).improvement('mean_reward', 'good', 'bad')
+    stated = compare(tmp_path, by='mean_reward', best='highest')
+    assert stated.improvement('mean_reward', 'good', 'bad') == 1
+
+
+def test_runs_of_an_earlier_release_keep_the_direction_that_it_assumed(make, tmp_path):
+    make_rewards(make, tmp_path, format=13)
+    assert compare(tmp_path, by='mean_reward').table()['variant'].tolist() == ['bad', 'good']
+    stated = compare(tmp_path, by='mean_reward', best='highest')
+    assert stated.table()['variant'].tolist() == ['good', 'bad']

@@ -26,6 +26,7 @@ from bosphorus.simulator.cluster.distributions import ValueOrLaw
 from bosphorus.simulator.keys.sections.base import Section
 from bosphorus.simulator.keys.sections.metric_names import MetricNames
 from bosphorus.simulator.registry.metrics import rankable_metrics
+from bosphorus.simulator.results.schema.entries import Best
 from bosphorus.simulator.signatures import Catalogue, Choice
 
 Figure = Literal[
@@ -123,6 +124,8 @@ class Search(Section):
     `worst_accuracy` picks one setting for all varied attacks, by its lowest validation accuracy.
     Any other metric tunes separately for each attack. A metric in `evaluate.also` is valid too.
     """
+    best: Best | None = None
+    """Whether the `highest` or the `lowest` value of `by` is best, if it declares neither."""
     over: Annotated[dict[str, Axis], MinLen(1)]
     """The dotted keys to tune, each with a distribution or a list of values."""
     trials: Annotated[int, Ge(2), Le(10_000)] = 27

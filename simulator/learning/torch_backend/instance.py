@@ -41,10 +41,11 @@ class Trainable:
     metrics : mapping of str to callable or object
         By name, functions that return a number, or objects with `reset`, `update` and `compute`,
         such as those of torchmetrics. They take the same arguments as `loss` or `step`, unless the
-        step updates the object itself. Higher values are better, unless a metric's
-        `higher_is_better` is False. A dictionary of numbers gives one metric per key.
-    lower_is_better : tuple of str
-        The names of further metrics for which lower values are better.
+        step updates the object itself. A dictionary of numbers gives one metric per key.
+    higher_is_better, lower_is_better : tuple of str
+        The names of the metrics for which higher or lower values are better. A target, a ranking
+        and a search need that direction. Other metrics have one only if they have the attribute
+        `higher_is_better`, or if the scenario states `best`.
     predict : callable, optional
         With a step: ``predict(module, batch)`` returns (outputs, targets), which all metrics then
         take as their arguments. Its outputs also give `attack_success_rate`.
@@ -56,6 +57,7 @@ class Trainable:
     step: Callable[..., Any] | None = None
     collate: Callable[..., Any] | None = None
     metrics: Mapping[str, Any] = field(default_factory=dict)
+    higher_is_better: tuple[str, ...] = ()
     lower_is_better: tuple[str, ...] = ()
     predict: Callable[..., Any] | None = None
 
@@ -65,12 +67,15 @@ class Trainable:
 
     def metric_directions(self) -> dict[str, Direction]:
         """Return whether the highest or the lowest value is best, by the name in the results."""
-        return {
-            name: 'lowest' if is_cost or name in self.lower_is_better else 'highest'
-            for name, is_cost in self._metric_outputs()
-        }
+        return {name: self.listed_direction(name, own) for name, own in self._metric_outputs()}
 
-    def _metric_outputs(self) -> list[tuple[str, bool]]:
+    def listed_direction(self, name: str, default: Direction) -> Direction:
+        """Return the direction under which *name* is listed, or else *default*."""
+        if name in self.higher_is_better:
+            return 'highest'
+        return 'lowest' if name in self.lower_is_better else default
+
+    def _metric_outputs(self) -> list[tuple[str, Direction]]:
         metrics = metrics_by_name(self.metrics)
         return [item for name in metrics for item in outputs_of(name, metrics[name]).items()]
 
@@ -110,9 +115,18 @@ class Trainable:
                     f'Expected `{name}` to be a function, or an instance with `reset`, `update` '
                     f'and `compute`, found {metric!r:.60}.'
                 )
+        return self._directions_problem(names)
+
+    def _directions_problem(self, names: list[str]) -> str:
         prefixes = tuple(f'{name}_' for name in names)  # a metric may return a dictionary
-        if unknown := [n for n in self.lower_is_better if not f'{n}_'.startswith(prefixes)]:
-            return f'Expected a list of metric names in `lower_is_better`, found {unknown[0]!r}.'
+        for key in ('higher_is_better', 'lower_is_better'):
+            listed = getattr(self, key)
+            if isinstance(listed, str | bool):
+                return f'Expected a list of metric names in `{key}`, found {listed!r}.'
+            if unknown := [name for name in listed if not f'{name}_'.startswith(prefixes)]:
+                return f'Expected a list of metric names in `{key}`, found {unknown[0]!r}.'
+        if both := {*self.higher_is_better} & {*self.lower_is_better}:
+            return f'`{min(both)}` is in both `higher_is_better` and `lower_is_better`. Remove one.'
         return ''
 
 

@@ -7,6 +7,7 @@ from collections.abc import Mapping
 from typing import Any, Final, Literal, NamedTuple
 
 Kind = Literal['seconds', 'bytes', 'bytes_per_second', 'bus_bandwidth', 'share', 'number']
+Best = Literal['lowest', 'highest']
 Direction = Literal['lowest', 'highest', 'neither']
 Basis = Literal['', 'timing', 'traffic', 'work', 'gradients', 'selection', 'training', 'host']
 Score = Literal['', 'accuracy', 'loss', 'perplexity', 'error', 'quality']

@@ -147,7 +147,7 @@ def macro_f1(view):
 
 def test_a_custom_metric_keeps_its_name_and_is_not_ranked_against_the_builtin(run):
     results = run({'variants': {'custom': {'evaluate': {'also': [macro_f1]}}, 'plain': {}}})
-    means = results.compare('macro_f1').table().set_index('variant')['mean']
+    means = results.compare('macro_f1', best='highest').table().set_index('variant')['mean']
     assert means.dropna().to_dict() == {'custom': 7}
 
 

@@ -110,7 +110,11 @@ def test_rmse_is_the_test_loss_in_the_units_of_the_target(table, training, learn
 
 def test_a_metric_gets_test_targets_and_in_a_search_validation_targets(table, tmp_path):
     table[400:].assign(cost=5000.5).to_csv('test.csv', index=False)
-    search = {'by': 'mean_target', 'over': {'learning.optimizer.sgd.lr': [0.01, 0.1]}}
+    search = {
+        'by': 'mean_target',
+        'best': 'lowest',
+        'over': {'learning.optimizer.sgd.lr': [0.01, 0.1]},
+    }
     results = run('cost', evaluate={'also': [mean_target]}, search=search)
     assert results.totals()['mean_target'][0] == pytest.approx(5000.5)
     assert pd.read_csv(next(tmp_path.rglob('search.csv')))['mean_target'].between(800, 1000).all()

@@ -222,7 +222,11 @@ def test_a_pytorch_optimizer_is_tuned_for_a_metric_of_the_module(run, tmp_path):
         metrics={'hits': lambda outputs, labels: (outputs.argmax(1) == labels).float().mean()},
     )
     overrides = {'learning.model': model, 'learning.optimizer': {torch.optim.Adam: {'lr': 0.02}}}
-    run({'compare': {'by': 'hits'}, 'stop': {'rounds': 5}}, overrides=overrides, tune=True)
+    run(
+        {'compare': {'by': 'hits', 'best': 'highest'}, 'stop': {'rounds': 5}},
+        overrides=overrides,
+        tune=True,
+    )
     trials = trials_in(tmp_path)
     assert trials.query('kept')['hits'].item() == trials['hits'].max() > trials['hits'].min()
 

@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import re
 import sys
 from collections import defaultdict
 from collections.abc import Callable, Iterable, Iterator, Mapping
@@ -18,18 +17,21 @@ from bosphorus.simulator.host.torch_internals import tree_leaves
 from bosphorus.simulator.learning.torch_backend.lightning.history import History, continuing
 from bosphorus.simulator.learning.torch_backend.lightning.trainer import Trainer, rates_of
 from bosphorus.simulator.learning.torch_backend.scoring.batch_means import as_number, weighted_mean
-from bosphorus.simulator.learning.torch_backend.scoring.metric_forms import is_metric_object
+from bosphorus.simulator.learning.torch_backend.scoring.metric_forms import (
+    is_metric_object,
+    own_direction,
+)
 from bosphorus.simulator.learning.torch_backend.seeding import seeded
 from bosphorus.simulator.learning.torch_backend.state.user_state import restoring
+from bosphorus.simulator.results.schema.entries import Direction
 from bosphorus.simulator.signatures.guard import is_request
 
-_COST = re.compile(r'loss|err|(\b|_)(r?mse|mae|nll|ppl|perplexity)(\b|_)', re.IGNORECASE)
 _END_HOOKS = ('on_validation_epoch_end', 'on_validation_end')
 _REDUCTIONS: dict[str, Any] = {'sum': sum, 'min': min, 'max': max}
 
 
-Logged = dict[str, tuple[float, bool]]
-"""Each logged value, reduced as in Lightning, and whether lower values are better."""
+Logged = dict[str, tuple[float, Direction]]
+"""Each logged value, reduced as in Lightning, and the direction of its metric object."""
 
 
 @contextmanager
@@ -159,10 +161,10 @@ def _run_epoch(
             on_batch(batch, forward_results)
         trainer.call('on_validation_batch_end', outputs, batch, index)
     for name, entries in logged.items():  # the last hooks may read them
-        trainer.callback_metrics[name] = sys.modules['torch'].tensor(_reduce(name, entries)[0])
+        trainer.callback_metrics[name] = sys.modules['torch'].tensor(_reduce(entries)[0])
     before = checks_training and _training_state(trainer, probe)
     trainer.call('on_validation_epoch_end')
-    results = {name: _reduce(name, entries) for name, entries in logged.items()}
+    results = {name: _reduce(entries) for name, entries in logged.items()}
     trainer.call('on_validation_end')
     for *_, (value, _, _) in logged.values():
         if is_metric_object(value):
@@ -189,11 +191,9 @@ def _training_state(trainer: Trainer, batch: Any) -> str:
     return repr((loss, rates, flags, trainer.should_stop))
 
 
-def _reduce(name: str, entries: list[Any]) -> tuple[float, bool]:
+def _reduce(entries: list[Any]) -> tuple[float, Direction]:
     values, sizes, reductions = zip(*entries, strict=True)
-    is_higher_better = getattr(values[-1], 'higher_is_better', None)
-    is_cost = bool(_COST.search(name)) if is_higher_better is None else not is_higher_better
     if is_metric_object(values[-1]):
-        return as_number(values[-1].compute()), is_cost
+        return as_number(values[-1].compute()), own_direction(values[-1])
     reduction = _REDUCTIONS.get(getattr(reductions[-1], '__name__', reductions[-1]))
-    return reduction(values) if reduction else weighted_mean(values, sizes), is_cost
+    return reduction(values) if reduction else weighted_mean(values, sizes), 'neither'

@@ -6,6 +6,8 @@ import re
 from collections.abc import Mapping
 from typing import Any
 
+from bosphorus.simulator.results.schema.entries import Direction
+
 
 def is_metric_object(value: Any) -> bool:
     """Return whether *value* has `reset`, `update` and `compute`, as in torchmetrics."""
@@ -22,12 +24,16 @@ def member_name(name: str, key: object) -> str:
     return re.sub(r'\W', '_', f'{name}_{key}' if name else str(key))
 
 
-def outputs_of(name: str, metric: Any) -> dict[str, bool]:
-    """Return the names that a metric declares, and for each whether lower values are better."""
+def outputs_of(name: str, metric: Any) -> dict[str, Direction]:
+    """Return the names that a metric declares, each with its direction."""
     if is_metric_object(metric) and hasattr(metric, 'items'):
-        return {member_name(name, key): _is_cost(member) for key, member in metric.items()}
-    return {name: _is_cost(metric)}
+        return {member_name(name, key): own_direction(member) for key, member in metric.items()}
+    return {name: own_direction(metric)}
 
 
-def _is_cost(metric: Any) -> bool:
-    return getattr(metric, 'higher_is_better', None) is False
+def own_direction(metric: Any) -> Direction:
+    """Return the direction that a metric declares as `higher_is_better`, as in torchmetrics."""
+    is_higher_better = getattr(metric, 'higher_is_better', None)
+    if is_higher_better is None:
+        return 'neither'
+    return 'highest' if is_higher_better else 'lowest'

@@ -59,13 +59,11 @@ from bosphorus.simulator.learning.torch_backend.scoring.metric_forms import (
 from bosphorus.simulator.learning.torch_backend.seeding import seeded
 from bosphorus.simulator.learning.torch_backend.state.references import reachable, refers_to
 from bosphorus.simulator.learning.torch_backend.state.user_state import restoring
-from bosphorus.simulator.results.metric_names import RESERVED_METRICS
+from bosphorus.simulator.results.metric_names import RESERVED_METRICS, VALIDATION_SCORES
 from bosphorus.simulator.results.schema.entries import Direction
 
 WHOLE_SET_BYTES = 2**28
 """The size of the largest tensor up to which a function gets all samples at once."""
-
-_VALIDATION_SCORES = ('val_loss', 'val_accuracy')
 
 Arguments = tuple[Any, Any]
 """The outputs and the targets, or the module and a step's batch."""
@@ -119,8 +117,8 @@ class Metrics:
             for key, value in scores.items():
                 if not is_metric_object(self._metrics[name]) and self._is_repeat_due(key, value):
                     _warn_if_different(key, value, score(stored)[key])
-                best = self._declared.get(key) or self._declared.get(name, 'highest')
-                self.directions[key] = 'lowest' if key in self.own.lower_is_better else best
+                best = self._declared.get(key) or self._declared.get(name, 'neither')
+                self.directions[key] = self.own.listed_direction(key, best)
             values |= scores
         return values
 
@@ -150,13 +148,13 @@ class Metrics:
         """Return the metrics that the `validation_step` of a `LightningModule` logs."""
         logged = validate(module.trainer, batches, history=history)
         values = {}
-        for key, (value, is_cost) in logged.items():
+        for key, (value, direction) in logged.items():
             name = member_name('', key)
-            is_free = name in _VALIDATION_SCORES and not self._inputs.data.plan.has_validation_set
+            is_free = name in VALIDATION_SCORES and not self._inputs.data.plan.has_validation_set
             if name in self._declared or (name in RESERVED_METRICS and not is_free):
                 name = f'logged_{name}'
             values[name] = value
-            self.directions[name] = 'lowest' if is_cost else 'highest'
+            self.directions[name] = direction
         return values
 
     def _score(

@@ -5,13 +5,16 @@ from __future__ import annotations
 from collections.abc import Collection, Iterator
 from typing import Any
 
+from bosphorus.simulator.assembly.directions import declared_directions
 from bosphorus.simulator.diagnostics.errors import DataError
 from bosphorus.simulator.keys.schema import Scenario
 from bosphorus.simulator.learning import Dataset, Model
 from bosphorus.simulator.learning.torch_backend.detection import metric_directions
 from bosphorus.simulator.registry.metrics import ProbeProperties, ScoreProperties, rankable_metrics
-from bosphorus.simulator.results.measures import AVERAGE_MODEL_SCORES
+from bosphorus.simulator.results.directions import direction_problem
+from bosphorus.simulator.results.measures import AVERAGE_MODEL_SCORES, METRICS
 from bosphorus.simulator.results.metric_names import RESERVED_METRICS
+from bosphorus.simulator.results.schema.entries import Direction
 from bosphorus.simulator.results.traces import SUMMARY
 from bosphorus.simulator.signatures import Violation
 from bosphorus.simulator.signatures.hints import valid
@@ -56,6 +59,24 @@ def check_metrics(scenario: Scenario, model: Model, data: Dataset) -> Iterator[V
     ]
     yield from _check_target(('evaluate', 'target'), evaluate.target, names, fractions)
     yield from _check_target(('stop', 'metric'), scenario.stop.metric, names, fractions)
+    yield from _check_directions(scenario, declared_directions(scenario, model))
+
+
+def _check_directions(scenario: Scenario, declared: dict[str, Direction]) -> Iterator[Violation]:
+    known = {name: METRICS[name].best for name in AVERAGE_MODEL_SCORES} | declared
+    stated = scenario.stated_directions
+    for section, key, target, best in (
+        ('evaluate', 'target', scenario.evaluate.target, scenario.evaluate.best),
+        ('stop', 'metric', scenario.stop.metric, scenario.stop.best),
+    ):
+        if not isinstance(target, dict):
+            continue
+        for name in known.keys() & target:
+            # If both sections name the metric, one statement is enough.
+            direction = stated.get(name, 'neither') if known[name] == 'neither' else known[name]
+            line = f'{section}: {{{key}: {{{name}: {target[name]:g}}}, best: highest}}'
+            if problem := direction_problem(name, direction, best, line):
+                yield Violation((section, 'best' if best else key), problem)
 
 
 def _check_target(

@@ -348,6 +348,7 @@ class Evaluations:
         self, name: str, *, best: Direction, kind: Kind = 'number', data: str = 'test_set'
     ) -> None:
         """Declare a user-defined metric, so that reports can format and rank it."""
+        best = self._board.stated_directions.get(name, best)
         self.scopes[name] = {'model': 'global', 'data': data, 'best': best, 'kind': kind}
 
     def describe_test(self, model: str, data: str) -> None:

@@ -23,6 +23,7 @@ from bosphorus.simulator.learning.arrays import Floats
 from bosphorus.simulator.learning.samples.token_counts import predicts_next_token
 from bosphorus.simulator.recording import Progress
 from bosphorus.simulator.results.measures import Target, target_of
+from bosphorus.simulator.results.schema.entries import Best
 from bosphorus.simulator.results.traces import STORED_AXES
 from bosphorus.simulator.training.basics.journal.journal import Journal, observe
 from bosphorus.simulator.training.measurement.monitors import Hooks
@@ -65,6 +66,8 @@ class Scoreboard:
         Called with the run's progress after each round.
     target : Target, optional
         The target at which time and traffic are recorded; by default the one in *stop*.
+    stated_directions : dict
+        The directions that the scenario states beside its targets, by the name of the metric.
     patience : int, optional
         Stop after this many evaluations without a better validation score (Prechelt, "Early
         Stopping - But When?", Neural Networks: Tricks of the Trade, 1998). By default there is no
@@ -127,6 +130,7 @@ class Scoreboard:
     select_by: Literal['loss', 'accuracy'] = 'loss'
     checks_target: bool | None = None
     simulated_tokens: SimulatedTokens | None = None
+    stated_directions: dict[str, Best] = field(default_factory=dict)
 
     def __post_init__(self) -> None:
         self.over = simpy.Event(self.cluster.clock)

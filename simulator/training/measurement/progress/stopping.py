@@ -7,8 +7,10 @@ from dataclasses import dataclass, field
 from typing import TYPE_CHECKING, Annotated, Literal
 
 from annotated_types import Gt, Le, Len
+from pydantic import model_validator
 
 from bosphorus.simulator.results.measures import metric_target
+from bosphorus.simulator.results.schema.entries import Best
 from bosphorus.simulator.signatures.options import Options
 from bosphorus.simulator.units import Count, Seconds
 
@@ -46,10 +48,18 @@ class Stop(Options):
     It is a metric in `evaluate.also`, one of the model's `Trainable`, `average_model_accuracy` or
     `average_model_loss`.
     """
+    best: Best | None = None
+    """Whether the `highest` or the `lowest` value of `metric` is best, unless it declares that."""
     loss: Annotated[float, Gt(0)] | None = None
     """Test loss to reach."""
     epsilon: Annotated[float, Gt(0), Le(10**6)] | None = None
     """Privacy budget. A run with `privacy` ends before the round that would exceed it."""
+
+    @model_validator(mode='after')
+    def _require_metric(self) -> Stop:
+        if self.best and not self.metric:
+            raise ValueError('`best` is the direction of `metric`, which is not set. Remove it.')
+        return self
 
     @property
     def has_target(self) -> bool:

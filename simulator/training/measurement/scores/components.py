@@ -13,7 +13,7 @@ from bosphorus.simulator.learning.scores.output_scores import (
     root_mean_square_error,
 )
 from bosphorus.simulator.learning.scores.probe import check_grams, check_hidden
-from bosphorus.simulator.registry.metrics import ProbeProperties, ScoreProperties
+from bosphorus.simulator.registry.metrics import MetricProperties, ProbeProperties, ScoreProperties
 from bosphorus.simulator.training.measurement.scores.view import (
     RunView,
     measure_classes,
@@ -21,6 +21,7 @@ from bosphorus.simulator.training.measurement.scores.view import (
 )
 
 
+@MetricProperties(best='lowest')
 def objective(view: RunView, *, weighting: Weighting = 'samples') -> float:
     """Measure the global model's loss on all samples of the honest workers, plus the penalties.
 
@@ -35,6 +36,7 @@ def objective(view: RunView, *, weighting: Weighting = 'samples') -> float:
     return view.loss(view.model, weighting=weighting)
 
 
+@MetricProperties(best='lowest')
 def squared_gradient_norm(view: RunView, *, weighting: Weighting = 'samples') -> float:
     """Measure the squared L2 norm of the gradient of `objective`, without clipping.
 

@@ -31,7 +31,8 @@ class ListedMetrics(Monitor):
         for metric in scalars:
             properties = metric.properties
             if not isinstance(properties, ScoreProperties):  # those are in `METRICS`
-                evaluations.declare(metric.name, best=properties.best, data=properties.data)
+                best = properties.best or 'neither'
+                evaluations.declare(metric.name, best=best, data=properties.data)
         if scalars:
             evaluations.decisions = run.decisions
 

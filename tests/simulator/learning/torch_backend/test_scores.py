@@ -63,7 +63,7 @@ def test_a_dictionary_gives_one_metric_per_key():
     model = Trainable(nn.Linear(4, 1), metrics=metrics, lower_is_better=('count_rows',))
     values, directions, _ = measure(model)
     assert values == {'count_rows': 20, 'count_all_axes': 2}
-    assert directions == {'count_rows': 'lowest', 'count_all_axes': 'highest'}
+    assert directions == {'count_rows': 'lowest', 'count_all_axes': 'neither'}
 
 
 def test_a_step_that_calls_train_is_scored_without_dropout():

@@ -363,7 +363,11 @@ def test_a_metric_may_have_the_name_of_a_score_or_of_a_summary_entry(run, tmp_pa
         'topology': {'gpu_nodes': {'workers': 2, 'servers': 1, 'gpus_per_node': 1}},
         'device': {'preset': 'A100'},
     }
-    more = {'cluster': cluster, 'evaluate': {'target': 0.1}, 'compare': {'by': SHARED_NAMES[0]}}
+    more = {
+        'cluster': cluster,
+        'evaluate': {'target': 0.1},
+        'compare': {'by': SHARED_NAMES[0], 'best': 'lowest'},
+    }
     results = run(model, SAMPLES, 'fedavg', clients=2, more=more, client_test_fraction=0.2)
     curve = results.curves('test_loss')
     for name in SHARED_NAMES:
