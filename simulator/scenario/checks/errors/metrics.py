@@ -73,7 +73,9 @@ def _check_directions(scenario: Scenario, declared: dict[str, Direction]) -> Ite
             continue
         for name in known.keys() & target:
             # If both sections name the metric, one statement is enough.
-            direction = stated.get(name, 'neither') if known[name] == 'neither' else known[name]
+            direction = known[name]
+            if direction == 'neither' and name in stated:
+                direction = stated[name]
             line = f'{section}: {{{key}: {{{name}: {target[name]:g}}}, best: highest}}'
             if problem := direction_problem(name, direction, best, line):
                 yield Violation((section, 'best' if best else key), problem)

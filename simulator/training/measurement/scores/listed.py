@@ -8,6 +8,7 @@ from functools import partial
 from bosphorus.simulator.diagnostics.notices import warn
 from bosphorus.simulator.learning.scores.objective import Weighting
 from bosphorus.simulator.registry.metrics import ProbeProperties, ScoreProperties
+from bosphorus.simulator.results.schema.entries import Direction
 from bosphorus.simulator.signatures import Choice
 from bosphorus.simulator.signatures.guard import warn_on_failure
 from bosphorus.simulator.training.measurement.monitors import Monitor
@@ -31,7 +32,7 @@ class ListedMetrics(Monitor):
         for metric in scalars:
             properties = metric.properties
             if not isinstance(properties, ScoreProperties):  # those are in `METRICS`
-                best = properties.best or 'neither'
+                best: Direction = properties.best or 'neither'
                 evaluations.declare(metric.name, best=best, data=properties.data)
         if scalars:
             evaluations.decisions = run.decisions
