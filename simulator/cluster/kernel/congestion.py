@@ -185,6 +185,7 @@ def extend(c, now, size, bandwidth):
     if c.flows == 0:
         c.sent_before, c.opening = c.sent, c.cwnd - c.sent
         c.segments, c.is_streaming = left, is_streaming
+        c.begun = now + start
     else:
         c.segments += own
     last_start, seconds = send_flights(c, left, pipe, is_streaming, 0.0, pipe)
@@ -212,6 +213,15 @@ def resend_plan(c, plan, pipe, passed, former_pipe):
 
 
 @inner
+def time_plan(c, plan, pipe):
+    """Return the times that `send_flights` gives all of *plan*, and keep the connection's state."""
+    state = c.sent, c.cwnd, c.flight, c.flight_window, c.limit
+    times = resend_plan(c, plan, pipe, 0.0, pipe)
+    c.sent, c.cwnd, c.flight, c.flight_window, c.limit = state
+    return times
+
+
+@inner
 def retime(c, plan, now, seconds, bandwidth):
     """Return how long the last *seconds* of *plan* take from *now* on at another *bandwidth*.
 
@@ -226,18 +236,40 @@ def retime(c, plan, now, seconds, bandwidth):
     if sending <= 0.0:  # all flights have left
         c.horizon = now + max(waiting, 0.0)
         return seconds
-    state = c.sent, c.cwnd, c.flight, c.flight_window
-    last_start, total = resend_plan(c, plan, former_pipe, 0.0, former_pipe)
+    last_start, total = time_plan(c, plan, former_pipe)
     if plan.repair > 0.0:
         unsent = min(sending / (total - last_start), 1.0)  # fraction of the last flight
         change = repair_time(c, pipe) - repair_time(c, former_pipe)
         plan.repair = max(plan.repair + unsent * change, 0.0)
+    state = c.sent, c.cwnd, c.flight, c.flight_window
     last_start, sending = resend_plan(c, plan, pipe, (total - sending) / c.rtt, former_pipe)
     c.sent, c.cwnd, c.flight, c.flight_window = state
     plan.lead = sending - max(waiting, 0.0)
     c.horizon = now + max(sending, waiting)
     c.flight_start = now + last_start if last_start > 0.0 else min(c.flight_start, now)
     return max(sending, waiting) + plan.repair
+
+
+@inner
+def unbegun_bytes(c, plan, time):
+    """Return the bytes of *plan* whose flights cannot have begun by *time*, on any link."""
+    flights = max(np.floor((time - plan.begun) / c.rtt) + 1.0, 0.0)
+    window, left = plan.opening + plan.sent_before, plan.segments
+    while flights > 0.0 and window < c.buffer:
+        left -= window
+        window *= 2.0
+        flights -= 1.0
+    return max(left - flights * c.buffer, 0.0) * SEGMENT * c.streams
+
+
+@inner
+def shorten(c, plan, size, bandwidth):
+    """Give the connection the state that it would have if *plan* had been *size* bytes shorter."""
+    pipe = pipe_of(c, bandwidth)
+    plan.segments = max(plan.segments - segments_in(c, size), 0.0)
+    last_start, seconds = resend_plan(c, plan, pipe, 0.0, pipe)
+    c.flight_start = plan.begun + last_start if c.flight > 0.0 else -INFINITY
+    c.horizon = plan.begun + seconds
 
 
 @inner

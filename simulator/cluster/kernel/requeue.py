@@ -39,7 +39,7 @@ from bosphorus.simulator.cluster.kernel.fifo_meter import (
     stretch_at,
 )
 from bosphorus.simulator.cluster.kernel.order import arrange
-from bosphorus.simulator.cluster.kernel.reservations import reserved_bytes
+from bosphorus.simulator.cluster.kernel.reservations import missing_bytes
 from bosphorus.simulator.cluster.kernel.tasks import is_in_flight, jitter
 
 ROUNDING = 1e-9  # relative; looser than `SAME`, because bytes come from differences of times
@@ -146,7 +146,7 @@ def leave_queues(w, s):
     time = w.now - jitter(w, s) if w.jitter else w.now
     missing = 0.0
     if w.tcp:
-        missing = reserved_bytes(w, s, time)
+        missing = missing_bytes(w, s, time)
         time -= software_delay(w, s)
     carried = slot.remaining - max(missing, upstream_bytes(w, s, np.int64(slot.hops), time))
     for h in range(queued_of(w)[s].hop + 1):

@@ -7,8 +7,20 @@ from __future__ import annotations
 
 import numpy as np
 
-from bosphorus.simulator.cluster.kernel.arrays import bits_of, reservations_of, slots_of, work_of
-from bosphorus.simulator.cluster.kernel.congestion import extend, retime
+from bosphorus.simulator.cluster.kernel.arrays import (
+    bits_of,
+    cargo_of,
+    reservations_of,
+    slots_of,
+    work_of,
+)
+from bosphorus.simulator.cluster.kernel.congestion import (
+    extend,
+    pipe_of,
+    retime,
+    time_plan,
+    unbegun_bytes,
+)
 from bosphorus.simulator.cluster.kernel.connections import (
     blame,
     bottleneck_bandwidth,
@@ -40,6 +52,7 @@ def reserve(w, s, start, size):
 def copy_plan(c, reservation):
     """Keep the plan for the connection's latest message in the *reservation* of that message."""
     reservation.bandwidth = c.bandwidth
+    reservation.begun = c.begun
     reservation.sent_before = c.sent_before
     reservation.opening = c.opening
     reservation.segments = c.segments
@@ -55,6 +68,19 @@ def reserved_bytes(w, s, time):
     if reservation.size == 0.0 or time >= reservation.end:
         return 0.0
     return min(reservation.size, (reservation.end - time) * reservation.rate)
+
+
+@inner
+def missing_bytes(w, s, time):
+    """Return the bytes that transfer *s* lacks if it is cut at *time*.
+
+    Its mean rate is far ahead of slow start, so only the flights that have begun count.
+    """
+    reserved = reserved_bytes(w, s, time)
+    if reserved == 0.0:
+        return 0.0
+    unbegun = unbegun_bytes(connection_of(w, s), reservations_of(w)[s], time)
+    return max(reserved, min(unbegun, cargo_of(w)[s].unsent))
 
 
 @inner
@@ -92,4 +118,7 @@ def renew_reservation(w, s):
     reservation.end = start + seconds
     reservation.rate = reservation.size / seconds if seconds > 0.0 else INFINITY
     reservation.limit = c.limit
+    # Its flights continue as if it had always had this bandwidth.
+    _, total = time_plan(c, reservation, pipe_of(c, reservation.bandwidth))
+    reservation.begun = c.horizon + min(reservation.lead, 0.0) - total
     blame(c, reservation.limit, seconds)

@@ -14,7 +14,7 @@ from bosphorus.simulator.cluster.kernel.constants import DRAINING, inner
 from bosphorus.simulator.cluster.kernel.events import cancel, schedule
 from bosphorus.simulator.cluster.kernel.fair import set_rate, transferred_bytes
 from bosphorus.simulator.cluster.kernel.meter import book_unshared
-from bosphorus.simulator.cluster.kernel.reservations import reserved_bytes
+from bosphorus.simulator.cluster.kernel.reservations import missing_bytes
 
 
 @inner
@@ -62,7 +62,7 @@ def cut_unshared(w, s):
     """Remove flow *s*, which is cut, and return the bytes that have arrived."""
     carried = transferred_bytes(w, s)
     if w.tcp:
-        carried = min(carried, cargo_of(w)[s].unsent - reserved_bytes(w, s, w.now))
+        carried = min(carried, cargo_of(w)[s].unsent - missing_bytes(w, s, w.now))
     end_unshared(w, s, carried)
     return carried
 
