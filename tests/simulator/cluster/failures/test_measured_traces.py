@@ -173,8 +173,26 @@ def test_each_device_of_a_table_follows_its_own_bandwidths():
 
 
 @pytest.mark.parametrize(
+    ('start', 'first', 'second'),
+    [
+        ('first_row', ([0, 4], [50e3, 90e3], 8), ([0, 10], [10e3, 70e3], 20)),
+        ('0 s', ([0, 3, 7], [90e3, 50e3, 90e3], 30), ([0, 10, 20], [70e3, 10e3, 70e3], 30)),
+        ('5 s', ([0, 2], [50e3, 90e3], 25), ([0, 5, 15], [70e3, 10e3, 70e3], 25)),
+    ],
+)
+def test_start_sets_the_clock_of_devices_whose_first_times_differ(start, first, second):
+    Path('rates.csv').write_text('device,time,rate (kB/s)\n0,3,50\n0,7,90\n1,10,10\n1,20,70\n')
+    faults = [{'bandwidth_trace': {'path': 'rates.csv', 'start': start}}]
+    messages = run(faults, learning=MEGABYTE).table('messages')
+    assert_follows(messages.query('source == 0 or target == 0'), *first)
+    assert_follows(messages.query('source == 1 or target == 1'), *second)
+
+
+@pytest.mark.parametrize(
     ('text', 'options', 'error'),
     [
+        ('device,time,rate\n0,3,1 Mb/s\n1,5,1 Mb/s\n', {}, '`start: 3 s`.*`start: first_row`'),
+        ('time,bandwidth\n0,1 Mb/s\n9,2 Mb/s\n', {'start': '10 s'}, 'Decrease `start`'),
         ('time,bandwidth\n0,5\n', {}, ':2: The bandwidth 5 has no unit'),
         ('time,bandwidth\n0,-5 Mb/s\n', {}, ':2: bandwidth: Expected a rate greater than 0'),
         ('time,bandwidth\n0,0 Mb/s\n', {}, 'always 0'),

@@ -59,6 +59,24 @@ def test_tied_routes_are_used_equally_often():
     assert max(spines.values()) < 1.3 * min(spines.values())
 
 
+@pytest.mark.parametrize('racks', range(12, 20))
+def test_flows_between_racks_collide_like_balls_in_bins(racks):
+    hosts = spines = 8
+    _, network = network_of(
+        'leaf_spine', workers=racks * hosts, hosts_per_leaf=hosts, spines=spines
+    )
+    table, sources = RouteTable(network, 'ecmp'), np.arange(racks * hosts)
+    balls = np.random.default_rng(0).multinomial(hosts, [1 / spines] * spines, (5000, racks))
+    for shift in (1, 2, racks // 2):
+        links = table.links_between(sources, np.roll(sources, shift * hosts))
+        loads = np.bincount(links[1::4])  # of the links from a leaf to a spine
+        for found, chance in (
+            (loads.max(), balls.max(axis=(1, 2))),
+            (np.count_nonzero(loads), np.count_nonzero(balls, axis=(1, 2))),
+        ):
+            assert chance.min() <= found <= chance.max()
+
+
 def test_multipath_routing_uses_all_shortest_paths_of_a_fat_tree():
     graph, network = network_of('fat_tree', workers=16)
     flows = list(permutations(range(16), 2))
