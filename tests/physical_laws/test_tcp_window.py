@@ -19,7 +19,9 @@ pytestmark = [
     pytest.mark.usefixtures('empty_results_folder', 'no_figures'),
 ]
 
-SEEDS = range(int(os.environ.get('BOSPHORUS_TEST_CLUSTERS', '24')))
+SEEDS = sorted(
+    {*range(int(os.environ.get('BOSPHORUS_TEST_CLUSTERS', '24'))), 44}
+)  # 44 slows a link during a cancellation
 SHARING = ['fair', 'fifo', 'none']
 RTT = 0.1
 INITIAL_WINDOW = 10 * 1448
@@ -68,6 +70,7 @@ def test_a_connection_delivers_at_most_one_window_per_round_trip(seed):
     size, pause = window * rng.choice([0.1, 0.4, 1.5, 20]), rng.choice([0.01, 0.04, 0.23])
 
     def send(node):
+        rng = Random(f'sender {seed}')
         while node.now < 3:
             queue = [
                 node.send(rng.choice([1, 1, 2]), 'part', size=round(size * rng.uniform(0.5, 1.5)))
@@ -81,7 +84,7 @@ def test_a_connection_delivers_at_most_one_window_per_round_trip(seed):
         send, seconds=60, window=f'{window} B', sharing=sharing, faults=draw_faults(rng)
     )
     for _, rows in messages.groupby('target'):
-        # A row has no time of its cut, but only the messages behind it can end later.
+        # Rows are in the order of their ends, so a cut one ended before the next delivery.
         later = rows.delivered.where(rows.delivered >= 0).bfill().fillna(np.inf)
         starts, ends = rows.sent.to_numpy(), later.to_numpy()
         # By the start and the end of a period: the bytes of the messages that lie within it.

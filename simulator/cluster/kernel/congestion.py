@@ -251,22 +251,32 @@ def retime(c, plan, now, seconds, bandwidth):
 
 
 @inner
-def unbegun_bytes(c, plan, time):
-    """Return the bytes of *plan* whose flights cannot have begun by *time*, on any link."""
-    flights = max(np.floor((time - plan.begun) / c.rtt) + 1.0, 0.0)
-    window, left = plan.opening + plan.sent_before, plan.segments
-    while flights > 0.0 and window < c.buffer:
+def held_back_bytes(c, plan, time):
+    """Return the bytes of *plan* that its windows cannot have let out by *time*, on any link."""
+    rounds = (time - plan.begun) / c.rtt
+    window, left = min(plan.opening + plan.sent_before, c.buffer), plan.segments
+    if 0.0 <= rounds < 1.0:  # the first flight waits for no acknowledgment
         left -= window
-        window *= 2.0
-        flights -= 1.0
-    return max(left - flights * c.buffer, 0.0) * SEGMENT * c.streams
+    elif rounds >= 1.0:
+        while rounds >= 1.0 and window < c.buffer:
+            left -= window
+            window = min(2.0 * window, c.buffer)
+            rounds -= 1.0
+        left -= window * (np.floor(rounds) + min(CUBIC_PACING * (rounds % 1.0), 1.0))
+    left += 1e-12 * plan.segments  # rounding must not leave a message a fraction of a byte
+    return max(left, 0.0) * SEGMENT * c.streams
 
 
 @inner
-def shorten(c, plan, size, bandwidth):
-    """Give the connection the state that it would have if *plan* had been *size* bytes shorter."""
-    pipe = pipe_of(c, bandwidth)
+def shorten(c, plan, size, deadline):
+    """Give the connection the state that it would have if *plan* had been *size* bytes shorter.
+
+    The rest has left by the *deadline*, although a link may have slowed down since.
+    """
     plan.segments = max(plan.segments - segments_in(c, size), 0.0)
+    pipe = pipe_of(c, plan.bandwidth)
+    if deadline > plan.begun:
+        pipe = max(pipe, plan.segments * c.rtt / (deadline - plan.begun))
     last_start, seconds = resend_plan(c, plan, pipe, 0.0, pipe)
     c.flight_start = plan.begun + last_start if c.flight > 0.0 else -INFINITY
     c.horizon = plan.begun + seconds

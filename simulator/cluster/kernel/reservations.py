@@ -16,10 +16,10 @@ from bosphorus.simulator.cluster.kernel.arrays import (
 )
 from bosphorus.simulator.cluster.kernel.congestion import (
     extend,
+    held_back_bytes,
     pipe_of,
     retime,
     time_plan,
-    unbegun_bytes,
 )
 from bosphorus.simulator.cluster.kernel.connections import (
     blame,
@@ -79,8 +79,8 @@ def missing_bytes(w, s, time):
     reserved = reserved_bytes(w, s, time)
     if reserved == 0.0:
         return 0.0
-    unbegun = unbegun_bytes(connection_of(w, s), reservations_of(w)[s], time)
-    return max(reserved, min(unbegun, cargo_of(w)[s].unsent))
+    held_back = held_back_bytes(connection_of(w, s), reservations_of(w)[s], time)
+    return max(reserved, min(held_back, cargo_of(w)[s].unsent))
 
 
 @inner
@@ -118,7 +118,8 @@ def renew_reservation(w, s):
     reservation.end = start + seconds
     reservation.rate = reservation.size / seconds if seconds > 0.0 else INFINITY
     reservation.limit = c.limit
-    # Its flights continue as if it had always had this bandwidth.
+    # Its flights continue as if it had always had this bandwidth, but none begins any earlier.
     _, total = time_plan(c, reservation, pipe_of(c, reservation.bandwidth))
-    reservation.begun = c.horizon + min(reservation.lead, 0.0) - total
+    begun = c.horizon + min(reservation.lead, 0.0) - total
+    reservation.begun = max(begun, min(reservation.begun, w.now))
     blame(c, reservation.limit, seconds)

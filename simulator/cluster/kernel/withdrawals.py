@@ -18,11 +18,12 @@ from bosphorus.simulator.cluster.kernel.arrays import (
     work_of,
     world_at,
 )
-from bosphorus.simulator.cluster.kernel.congestion import SEGMENT, shorten
+from bosphorus.simulator.cluster.kernel.congestion import shorten
 from bosphorus.simulator.cluster.kernel.connections import blame, connection_of
 from bosphorus.simulator.cluster.kernel.constants import (
     FAIR,
     FIFO,
+    INFINITY,
     LEAVING,
     NONE,
     TASK_GONE,
@@ -44,14 +45,10 @@ from bosphorus.simulator.cluster.kernel.transfers import note, stop_transmission
 def shorten_flow(w, s, unsent, backlog):
     """Take *unsent* bytes of the `fair` flow *s* off its connection, which counted *backlog*."""
     c = connection_of(w, s)
-    bandwidth = c.bandwidth
-    if c.flows == 0 and w.now > c.begun:  # the bytes may have left before a link slowed down
-        sent = c.segments * SEGMENT * c.streams - unsent
-        bandwidth = max(bandwidth, sent / (w.now - c.begun))
-    shorten(c, c, unsent, bandwidth)
+    shorten(c, c, unsent, w.now if c.flows == 0 else INFINITY)
     c.backlog = max(c.backlog - backlog, 0.0)
     if c.backlog > 0.0:  # the transfers of a collective share the connection
-        c.lead = max(c.horizon - w.now, c.backlog / bandwidth)
+        c.lead = max(c.horizon - w.now, c.backlog / c.bandwidth)
         c.horizon = w.now + c.lead
         c.cap = c.backlog / (c.lead + c.repair)
 
@@ -80,7 +77,8 @@ def shorten_reservation(w, s, leaving, unsent):
             count += 1
     arrange(w, work, count)
     release_reservation(w, s)
-    shorten(connection_of(w, s), reservations[s], unsent, reservations[s].bandwidth)
+    turn = reservations[s].end - reservations[s].size / reservations[s].rate
+    shorten(connection_of(w, s), reservations[s], unsent, max(leaving, turn))
     for k in range(count):
         other = work[k].what
         release_reservation(w, other)

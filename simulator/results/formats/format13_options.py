@@ -8,7 +8,9 @@ those that inherit from `RoundOptions`.
 
 from typing import Any
 
-OLD_BEHAVIOR: dict[str, Any] = {}
+OLD_BEHAVIOR: dict[str, Any] = {
+    'faults:bandwidth_trace.start': 'first_row',
+}
 """The value with which earlier runs ran, for each changed default and each new option.
 
 It is filled in wherever a stored scenario lacks the option, also for a rerun, so the schema must
