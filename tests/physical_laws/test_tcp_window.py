@@ -121,7 +121,9 @@ def test_a_message_that_is_canceled_in_slow_start_is_a_shorter_message(sharing):
 
     three_flights = 7 * INITIAL_WINDOW
     canceled, shorter = send_after(1e8), send_after(three_flights)
-    assert canceled.carried_bytes['first'] == pytest.approx(three_flights)
+    # `fifo` counts only the bytes that have arrived: two flights, and 0.2 round trips of the third.
+    carried = (3 + 4 * 0.4) * INITIAL_WINDOW if sharing == 'fifo' else three_flights
+    assert canceled.carried_bytes['first'] == pytest.approx(carried)
     assert canceled.delivered['second'] == pytest.approx(shorter.delivered['second'])
 
 

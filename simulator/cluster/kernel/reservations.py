@@ -74,7 +74,7 @@ def reserved_bytes(w, s, time):
 def missing_bytes(w, s, time):
     """Return the bytes that transfer *s* lacks if it is cut at *time*.
 
-    Its mean rate is far ahead of slow start, so only the flights that have begun count.
+    Its mean rate is far ahead of slow start, so the windows so far limit it too.
     """
     reserved = reserved_bytes(w, s, time)
     if reserved == 0.0:
