@@ -513,11 +513,13 @@ def aggregate_statistics(
     inputs: Sequence[Statistics],
     weights: Sequence[float] | Floats | None = None,
     selected: Any = None,
+    seed: int | None = None,
 ) -> Statistics:
     """Aggregate the running statistics of several vectors with an aggregation rule.
 
     *selected* is the `Selection.mask` of the rule on the vectors. If the rule has selected senders,
     the result is the mean of their statistics. Otherwise the rule is applied to the statistics.
+    A randomized rule requires a *seed*.
 
     Unlike gradients, statistics are not centered at zero. A rule that does not guarantee
     translation equivariance, such as one that clips norms, is replaced by the coordinate-wise
@@ -527,7 +529,7 @@ def aggregate_statistics(
     factors = None if weights is None else np.array(weights, float)
     if rule.properties.is_mean:
         return combine_statistics(partial(_mean, factors), inputs)
-    by_rule = marked(partial(_robust, rule, factors), Skippable().calls(unwrap_rules(rule)))
+    by_rule = marked(partial(_robust, rule, factors, seed), Skippable().calls(unwrap_rules(rule)))
     if selected is None:
         return combine_statistics(by_rule, inputs)
     return combine_statistics(over_selected(by_rule, factors), inputs, selected)
@@ -555,12 +557,12 @@ def _mean(weights: Any, *estimates: Floats) -> Floats:
     return np.asarray(np.average(rows, axis=0, weights=weights), rows.dtype)
 
 
-def _robust(rule: Choice, weights: Floats | None, *estimates: Floats) -> Floats:
+def _robust(rule: Choice, weights: Floats | None, seed: int | None, *estimates: Floats) -> Floats:
     rows = np.stack(estimates)
     if message := median_instead_of(rule):
         warn(message)
     if message or any(problems(rule, len(rows))):
         return finite_median(rows)
     lower = np.sort(rows, axis=0)[(len(rows) - 1) // 2]
-    context = Context(lower, np.random.default_rng(0), weights)
+    context = Context(lower, None if seed is None else np.random.default_rng(seed), weights)
     return np.asarray(aggregate(rule, rows, context), rows.dtype)

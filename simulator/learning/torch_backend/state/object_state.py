@@ -486,7 +486,16 @@ def _is_constant(value: Any) -> bool:
 
 
 def _are_same(first: list[Any], second: list[Any] | None) -> bool:
-    return second is not None and len(first) == len(second) and all(map(is_, first, second))
+    if second is None or len(first) != len(second):
+        return False
+    return all(map(is_, first, second)) or all(map(_is_same, first, second))
+
+
+def _is_same(first: Any, second: Any) -> bool:
+    """Compare constants by value, because a restored one is a copy. `==` would equate 1 and 1.0."""
+    if first is second:
+        return True
+    return _is_constant(first) and _is_constant(second) and repr(first) == repr(second)
 
 
 def _write_dict(mapping: dict[Any, Any], contents: list[Any]) -> None:

@@ -405,7 +405,8 @@ def observe(journal: Journal | None, compute: Callable[[], Result], *inputs: Any
 def checksum_of(value: Any, start: int = 0) -> int:
     """Return a checksum of the arrays, numbers and strings in nested containers.
 
-    It also covers slices, and the options of components and of built-in optimizers.
+    It also covers slices, and the options of components and of built-in optimizers. A tuple whose
+    class defines ``for_comparison()`` is replaced by the result of that method.
     """
     if isinstance(value, np.ndarray | np.generic):
         return start if value.dtype.hasobject else _array_checksum(value, start)
@@ -416,7 +417,7 @@ def checksum_of(value: Any, start: int = 0) -> int:
     if isinstance(value, dict):
         return checksum_of([*value.items()], start)
     if isinstance(value, tuple | list | deque):
-        for item in value:
+        for item in value.for_comparison() if hasattr(value, 'for_comparison') else value:
             start = checksum_of(item, start)
     elif isinstance(value, Choice):
         return checksum_of((value.name, *value.options.values()), start)

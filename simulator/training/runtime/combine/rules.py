@@ -6,14 +6,13 @@ from collections import defaultdict
 from collections.abc import Callable, Hashable, Sequence
 from copy import deepcopy
 from dataclasses import replace
-from functools import cache, partial
+from functools import cache
 from typing import Any, NamedTuple, TypeAlias
-from zlib import crc32
 
 import numpy as np
 
 from bosphorus.simulator.compression import Form, mean_over_senders
-from bosphorus.simulator.device_arrays import DeviceArray, DeviceRows, to_host
+from bosphorus.simulator.device_arrays import DeviceRows, to_host
 from bosphorus.simulator.diagnostics.errors import AlgorithmError
 from bosphorus.simulator.learning.arrays import Floats
 from bosphorus.simulator.learning.sums import sum_in_order
@@ -67,6 +66,14 @@ def keeps_state(choice: Choice) -> bool:
 def is_stateless_builtin(choice: Choice) -> bool:
     """Return whether a rule is known to depend only on its vectors, weights and generator."""
     return not (keeps_state(choice) or any(rule.is_custom for rule in unwrap_rules(choice)))
+
+
+@cache
+def is_randomized(choice: Choice) -> bool:
+    """Return whether a rule, or one that it wraps, may draw random numbers."""
+    rules = unwrap_rules(choice)
+    # A plug-in that gets the whole `Context` can draw without declaring it.
+    return any(rule.properties.randomized for rule in rules) or may_read_rounds(rules)
 
 
 def mixing_components(choice: Choice) -> list[Choice]:
@@ -286,6 +293,8 @@ class RuleCall(Skippable):
         self._weights = weights
         self._inputs = inputs
         self.on_selection: OnSelection | None = None
+        self._keeps_draws = False
+        self._draws: np.random.BitGenerator | None = None
         self.calls(unwrap_rules(rule.choice))
 
     @property
@@ -295,6 +304,8 @@ class RuleCall(Skippable):
 
     def __call__(self, *operands: Any) -> Floats:
         """Aggregate one vector per sender. See `Rule.with_context` for further operands."""
+        if self._keeps_draws:
+            self._draws = deepcopy(self._rule.rng_of(self._key).bit_generator)
         if self._inputs is not None:
             result = self._rule.with_context(self._inputs, *operands)
         else:
@@ -302,6 +313,16 @@ class RuleCall(Skippable):
         if self.on_selection is not None:
             self.on_selection(self._rule.measured[1])
         return result
+
+    def keep_draws(self) -> None:
+        """Let `repeat` use the random numbers of this call, which a replay must then compute."""
+        self._keeps_draws = True
+        self.is_skippable = False
+
+    def repeat(self, *vectors: Floats) -> Floats:
+        """Apply the rule to other *vectors*, without its state, after the call has run."""
+        rng = self._draws and np.random.Generator(self._draws)
+        return _stateless_outcome(self._rule.choice, vectors, rng, None).vector
 
     def __bound_values__(self) -> tuple[Any, ...]:
         rule, key = self._rule, self._key
@@ -333,15 +354,17 @@ class RuleCall(Skippable):
 
 
 class StatelessCall(Skippable):
-    """One call of `apply_stateless`, which keeps the selection for all nodes that share it.
+    """One aggregation without state, which keeps the selection for all nodes that share it.
 
-    Calls of the same rule without weights are equal, so that the graph shares their results.
+    Calls of the same rule and *seed* without weights are equal, so that the graph shares their
+    results. Only a randomized rule has a seed.
     """
 
-    def __init__(self, choice: Choice, weights: Floats | None):
+    def __init__(self, choice: Choice, weights: Floats | None, seed: int | None):
         self._choice = choice
         self._weights = weights
-        self._key = choice, id(weights)
+        self._seed = seed
+        self._key = choice, id(weights), seed
         self._selected: Indices | None = None
         self._listeners: list[OnSelection] | None = []  # None once the rule has run
         self.calls(unwrap_rules(choice))
@@ -359,16 +382,13 @@ class StatelessCall(Skippable):
 
     def __call__(self, *vectors: Floats) -> Floats:
         """Aggregate one vector per sender."""
-        first: Any = vectors[0]
-        seed = first.checksum() % 2**32 if type(first) is DeviceArray else crc32(first.tobytes())
-        rng = np.random.default_rng(seed)
-        received = _as_input(self._choice, vectors)
-        result = outcome(self._choice, received, Context(None, rng, self._weights))
+        rng = None if self._seed is None else np.random.default_rng(self._seed)
+        result = _stateless_outcome(self._choice, vectors, rng, self._weights)
         self.restore((), result.selected)
-        return result.vector.astype(first.dtype, copy=False)
+        return result.vector
 
     def __bound_values__(self) -> tuple[Any, ...]:
-        return self._choice, self._weights
+        return self._choice, self._weights, self._seed
 
     def report_to(self, listener: OnSelection) -> None:
         """Pass the selection to *listener* as soon as it is known."""
@@ -401,17 +421,11 @@ def _part_of(key: Key) -> Hashable:
     return key if is_entry else start
 
 
-def apply_stateless(choice: Choice, weights: Floats | None, *vectors: Floats) -> Floats:
-    """Apply an aggregation rule without keeping state between calls.
-
-    The rule's random generator is seeded from the first vector.
-    """
-    return StatelessCall(choice, weights)(*vectors)
-
-
-def stateless(choice: Choice) -> Callable[..., Floats]:
-    """Return a function that applies an aggregation rule without weights or state."""
-    return partial(apply_stateless, choice, None)
+def _stateless_outcome(
+    choice: Choice, vectors: Sequence[Floats], rng: np.random.Generator | None, weights: Any
+) -> Outcome:
+    result = outcome(choice, _as_input(choice, vectors), Context(None, rng, weights))
+    return result._replace(vector=result.vector.astype(vectors[0].dtype, copy=False))
 
 
 def check_weights(method: str, weights: Sequence[float], vectors: Sequence[Vector]) -> None:
