@@ -13,6 +13,7 @@ from bosphorus.simulator.learning.arrays import DIVERGENCE, Floats
 from bosphorus.simulator.learning.models.layout import checkpoint
 from bosphorus.simulator.learning.scores.probe import sample_training_set
 from bosphorus.simulator.recording import Progress
+from bosphorus.simulator.recording.files import LazyRows
 from bosphorus.simulator.results.measures import CLIENT_COSTS, METRICS
 from bosphorus.simulator.training.measurement.progress.stopping import completed_fraction
 
@@ -111,7 +112,7 @@ def checkpoint_arrays(
     return arrays
 
 
-def worker_arrays(snapshot: Snapshot, shared: Floats | None) -> dict[str, NDArray[Any]]:
+def worker_arrays(snapshot: Snapshot, shared: Floats | None) -> dict[str, Any]:
     """Return the distinct personal models, and the ids of their workers.
 
     The ids are strings such as ``'0 3 4'``, because a checkpoint holds only floats and strings.
@@ -123,8 +124,8 @@ def worker_arrays(snapshot: Snapshot, shared: Floats | None) -> dict[str, NDArra
     if not by_model:
         return {}
     models = [snapshot.of_workers[workers[0]] for workers in by_model.values()]
-    arrays = {
-        'scored_parameters': np.stack([scored.model.value for scored in models]),
+    arrays: dict[str, Any] = {
+        'scored_parameters': LazyRows([scored.model for scored in models]),
         'scored_workers': np.array([' '.join(map(str, ids)) for ids in by_model.values()]),
     }
     if shared is not None:

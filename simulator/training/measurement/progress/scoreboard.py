@@ -336,7 +336,7 @@ class Scoreboard:
         """Return the run's summary: the scores of the kept model, and the run's total costs."""
         return summarize_run(self)
 
-    def model(self) -> dict[str, NDArray[Any]]:
+    def model(self) -> dict[str, Any]:
         """Return the trained model as a dictionary of arrays for saving in a checkpoint.
 
         With ``keep='best'``, this is the model with the best validation score.
