@@ -25,6 +25,8 @@ from bosphorus.simulator.results.what_if import index_file
 
 ROUNDING: Final = 1e-5  # relative effect of summing float32 values in another order
 
+_SAME_TOKENS = 1.001  # ratio up to which the total times give the times per token to three digits
+
 
 def latest_comparisons(groups: Sequence[Group]) -> list[Mapping[str, Any]]:
     """Return the `compare` section of the latest request for each scenario."""
@@ -65,7 +67,11 @@ def choose_metric(groups: Sequence[Group], *, allow_equal: bool = False) -> str:
     for group in groups:
         declared |= group.first.manifest.get('compared_by', {})
     scenarios = [group.scenario for group in groups]
-    by = default_measure(scenarios, scored, varied, even=even(groups), declared=declared).by
+    tokens = [value for group in groups if (value := value_of('tokens', group.first)) > 0]
+    equal_tokens = max(tokens, default=0) <= _SAME_TOKENS * min(tokens, default=0)
+    by = default_measure(
+        scenarios, scored, varied, even=even(groups), equal_tokens=equal_tokens, declared=declared
+    ).by
     # A what-if analysis selected its changes for the metric that was expected before the runs.
     is_fixed = allow_equal or any(index_file(group.first.folder).exists() for group in groups)
     if by == f'final_{scored}' and not is_fixed and (sets := _differing_in_time(groups, factors)):

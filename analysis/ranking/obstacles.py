@@ -7,7 +7,9 @@ from math import isnan
 from typing import Final, NamedTuple
 
 from bosphorus.analysis.arrangement.groups import Group
+from bosphorus.analysis.metrics.scaling import gpus_per_worker
 from bosphorus.analysis.ranking.metric import Metric
+from bosphorus.analysis.reading.load import at
 from bosphorus.analysis.values.endings import different_endings
 from bosphorus.analysis.values.metered import depends_on_length
 from bosphorus.analysis.values.run_values import Scope, even, run_target, scope_of, value_of
@@ -48,6 +50,7 @@ def find_obstacle(metric: Metric, groups: Sequence[Group], *, check_data: bool =
         or _personal_on_other_labels(metric, groups)
         or Obstacle(different_endings(by, groups))
         or _different_rounds(measure, groups)
+        or _different_workers(measure, groups)
         or _different_lengths(by if measure.meter else '', groups)
     )
 
@@ -138,6 +141,18 @@ def _different_rounds(measure: Measure, groups: Sequence[Group]) -> Obstacle:
     if not measure.in_samples or not is_asynchronous or even(groups, _ROUND_TOLERANCE):
         return Obstacle()
     return Obstacle('the rounds differ in size', f'compare by `{measure.in_samples}`')
+
+
+def _different_workers(measure: Measure, groups: Sequence[Group]) -> Obstacle:
+    """Return an obstacle if the metric leaves out another part of the traffic in each group."""
+    if not measure.is_volume or measure.column == 'bytes':
+        return Obstacle()
+    sizes = {gpus_per_worker(group.first) for group in groups}
+    is_alone = any(at(group.first.summary, 'parallelism.workers') == 1 for group in groups)
+    if len(sizes) == 1 and not is_alone:
+        return Obstacle()
+    reason = 'it leaves out the traffic between the GPUs of a worker'
+    return Obstacle(reason, 'compare by `bytes_sent`')
 
 
 def _different_lengths(by: str, groups: Sequence[Group]) -> Obstacle:

@@ -2,11 +2,10 @@
 
 from __future__ import annotations
 
-from math import prod
 from typing import NamedTuple
 
 from bosphorus.analysis.arrangement.groups import Group, plain
-from bosphorus.analysis.metrics.scaling import workers
+from bosphorus.analysis.metrics.scaling import gpus_per_worker, workers
 from bosphorus.analysis.ranking.measures import Criterion
 from bosphorus.analysis.report.study import Study
 
@@ -47,9 +46,7 @@ def scaling_curves(study: Study) -> dict[str, list[Point]]:
 
 def _devices(group: Group) -> int:
     """Return the number of workers, or of their GPUs if each runs a parallel plan."""
-    plan = (group.first.summary.get('parallelism') or {}).get('plan', {})
-    dimensions = ('tensor', 'pipeline', 'data', 'context')
-    return workers(group.first) * prod(int(plan.get(key, 1)) for key in dimensions)
+    return workers(group.first) * gpus_per_worker(group.first)
 
 
 def _curve_name(study: Study, group: Group) -> str:

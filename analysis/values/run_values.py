@@ -262,7 +262,7 @@ def _samples_per_second(run: Run) -> float:
     if isinstance(span := run.summary.get('steady_state'), Mapping):
         return float(span['samples'] / span['seconds'])
     if isinstance(details := run.summary.get('parallelism'), Mapping):
-        batch_size: int = details['workers'] * details['plan']['global_batch_size']
+        batch_size: int = details['plan']['global_batch_size']
         if 'checkpoints' in run.summary and details.get('step'):
             # Up to format 12, `step_seconds` then omits saving and failures. Its parts do not.
             return batch_size / float(sum(details['step'].values()))

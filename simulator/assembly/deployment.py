@@ -30,23 +30,19 @@ def architecture_of(scenario: Scenario) -> Architecture | None:
     return choice().architecture if choice else None
 
 
-def simulated_tokens(scenario: Scenario, graph: nx.Graph[int]) -> SimulatedTokens | None:
-    """Return how a run counts the tokens of the simulated model, if those count.
-
-    *graph* has one node per worker, as after `group_gpus`.
-    """
+def simulated_tokens(scenario: Scenario) -> SimulatedTokens | None:
+    """Return how a run counts the tokens of the simulated model, if those count."""
     plan = scenario.parallelism
     if not (plan or scenario.timing_only) or (model := architecture_of(scenario)) is None:
         return None
     if plan is None:
         return SimulatedTokens(per_sample=model.seq_length)
-    sequences = len(nodes_with(graph, 'worker')) * plan.global_batch_size
-    return SimulatedTokens(per_step=sequences * model.seq_length)
+    return SimulatedTokens(per_step=plan.global_batch_size * model.seq_length)
 
 
-def stop_of(scenario: Scenario, graph: nx.Graph[int]) -> Stop:
+def stop_of(scenario: Scenario) -> Stop:
     """Return a run's stopping conditions. A plan's token budget is converted to steps."""
-    stop, rates = scenario.stop, simulated_tokens(scenario, graph)
+    stop, rates = scenario.stop, simulated_tokens(scenario)
     if not (stop.tokens and rates and rates.per_step):
         return stop
     steps = ceil(stop.tokens / rates.per_step)
@@ -58,15 +54,17 @@ def site_size(graph: nx.Graph[int]) -> int:
     return int(graph.graph.get('gpus_per_site') or len(nodes_with(graph, 'worker')))
 
 
-def plan_of(section: Parallelism, site: int) -> ParallelPlan:
-    """Build the parallelism plan from the `parallelism` section.
+def plan_of(section: Parallelism, graph: nx.Graph[int]) -> ParallelPlan:
+    """Build one worker's plan, which has that worker's part of the global batch.
 
     `data` defaults to the smallest degree that fills whole sites.
     """
     replica = section.tensor * section.pipeline * section.context
-    data = section.data or lcm(replica, site) // replica
+    data = section.data or lcm(replica, site_size(graph)) // replica
+    workers = max(1, len(nodes_with(graph, 'worker')) // (replica * data))
     settings = section.model_dump(exclude={'check_memory'})
     settings |= {'data': data, 'layers': tuple(section.layers), 'schedule': section.schedule}
+    settings['global_batch_size'] = max(1, section.global_batch_size // workers)
     return ParallelPlan(**settings)
 
 
@@ -85,7 +83,7 @@ def deployment_of(
         raise ScenarioError([Problem('Expected a transformer and a GPU preset.', 'parallelism')])
     if scenario.learning is not None and not scenario.timing_only:
         model = replace(model, moments=moments_of(scenario.learning.optimizer()))
-    plan = plan_of(scenario.parallelism, site_size(graph))
+    plan = plan_of(scenario.parallelism, graph)
     is_constant = cluster.stragglers.properties.is_constant
     return Deployment(
         model,
@@ -107,7 +105,7 @@ def deployment_of(
 def worker_gpus(scenario: Scenario, graph: nx.Graph[int]) -> Sequence[Sequence[int]]:
     """Return the GPUs of each worker, or no groups if every device is a worker by itself."""
     if scenario.parallelism is not None:
-        size = plan_of(scenario.parallelism, site_size(graph)).gpus
+        size = plan_of(scenario.parallelism, graph).gpus
         return consecutive_groups(len(nodes_with(graph, 'worker')), size)
     return gpus_by_node(graph) if scenario.cluster.worker_per_node else ()
 

@@ -49,7 +49,7 @@ def build_experiment(
     scopes = {name: {'best': best} for name, best in directions.items()}
     scoreboard = Scoreboard(
         cluster,
-        stop_of(scenario, setup.graph),
+        stop_of(scenario),
         scenario.evaluate.every,
         learning=learning,
         progress=progress,
@@ -59,7 +59,7 @@ def build_experiment(
         select_by=validation.by if validation else 'loss',
         timing_only=scenario.timing_only,
         checks_target=scenario.evaluate.check_target,
-        simulated_tokens=simulated_tokens(scenario, setup.graph),
+        simulated_tokens=simulated_tokens(scenario),
         stated_directions=scenario.stated_directions,
     )
     return Experiment(

@@ -23,8 +23,6 @@ from bosphorus.simulator.training.basics.footprint.memory import moments_of
 from bosphorus.simulator.training.basics.run_info import nodes_with
 
 if TYPE_CHECKING:
-    import networkx as nx
-
     from bosphorus.simulator.assembly.setup import LearningSetup, RunSetup
 
 
@@ -78,7 +76,7 @@ class _LazyRunInfo(RunInfo):
     )
     moments = _lazy(lambda setup: _count_moments(setup))  # noqa: PLW0108 - it is defined below
     batch = _lazy(lambda setup: _common_batch_size(setup.scenario, setup.learning))
-    rounds = _lazy(lambda setup: _round_limit(setup.scenario, setup.graph, setup.learning))
+    rounds = _lazy(lambda setup: _round_limit(setup.scenario, setup.learning))
 
 
 def _count_moments(setup: RunSetup) -> int:
@@ -104,11 +102,9 @@ def _common_batch_size(scenario: Scenario, setup: LearningSetup | None) -> int |
     return distinct.pop() if len(distinct) == 1 else None
 
 
-def _round_limit(
-    scenario: Scenario, graph: nx.Graph[int], setup: LearningSetup | None
-) -> int | None:
+def _round_limit(scenario: Scenario, setup: LearningSetup | None) -> int | None:
     """Return the round limit that the stop conditions imply, or None if it is unknown."""
-    stop = stop_of(scenario, graph)
+    stop = stop_of(scenario)
     options = scenario.training.options
     if stop.has_target or stop.epsilon is not None:
         return None
@@ -125,7 +121,7 @@ def _round_limit(
     if setup and (stop.epochs or stop.tokens) and (samples := samples_per_round(scenario, setup)):
         if stop.epochs:
             limits.append(ceil(stop.epochs * len(setup.data.train.inputs) / samples))
-        if stop.tokens and (rates := simulated_tokens(scenario, graph)):
+        if stop.tokens and (rates := simulated_tokens(scenario)):
             limits.append(ceil(stop.tokens / (rates.per_sample * samples)))
         elif stop.tokens and predicts_next_token(setup.data.task):
             limits.append(ceil(stop.tokens / (mean_tokens(setup.data) * samples)))

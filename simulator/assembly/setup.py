@@ -216,7 +216,7 @@ class RunSetup:
         passes = section.passes_per_step
         per_epoch = ceil(sum(map(len, shards)) / (passes * sum(batches)))
         per_round = training.properties.steps_per_round(**training.options)
-        stop = stop_of(self.scenario, self.graph)
+        stop = stop_of(self.scenario)
         totals = [ceil(stop.epochs * per_epoch)] if stop.epochs else []
         if stop.tokens and predicts_next_token(data.task):
             totals.append(ceil(stop.tokens / (mean_tokens(data) * passes * sum(batches))))

@@ -11,6 +11,7 @@ from bosphorus.simulator.cli.completion import complete_scenario
 from bosphorus.simulator.cli.options import with_plugins, with_sets
 
 if TYPE_CHECKING:
+    from bosphorus.simulator.keys.schema import Scenario
     from bosphorus.simulator.training.plans.search import Ranked, SearchResult
 
 
@@ -52,7 +53,7 @@ def plan(
     the remaining keys. Plans are ranked by throughput in tokens per second. The ranking includes
     communication among the GPUs that share a plan. It excludes stragglers, faults and the
     synchronization between separate GPU groups, as in DiLoCo. The `variants` and `vary` sections
-    are ignored.
+    are ignored. All plans are timed with one software stack, which the printed settings include.
 
     A plan that uses more than 70% of the memory is marginal. The fastest plan that is not marginal
     is shown as well.
@@ -67,8 +68,8 @@ def plan(
     with use_plugins(plugins), reuse_clusters():
         scenario = load_open_scenario(file, sets)
         result, workers = best_plans(scenario, top)
-    rows = [_as_data(ranked, workers, result) for ranked in result.ranking]
-    safe = _as_data(result.safe, workers, result) if result.safe else None
+    rows = [_as_data(ranked, scenario, workers, result) for ranked in result.ranking]
+    safe = _as_data(result.safe, scenario, workers, result) if result.safe else None
     counts = {key: getattr(result, key) for key in ('possible', 'fitting', 'simulated')}
     if as_json:
         margins = {
@@ -83,29 +84,29 @@ def plan(
     title = f'{file}: {result.fitting:,} of {result.possible:,} plans for {cluster} fit in memory'
     _show_ranking(rows if safe is None or safe in rows else [*rows, safe], title)
     click.echo(fill(' '.join(result.margins), 100, break_on_hyphens=False) + '\n')
-    device, chosen = scenario.cluster.device, filter(None, [result.ranking[0], result.safe])
-    if device.preset and not device.stack and any(ranked.plan.zero == 3 for ranked in chosen):
-        click.echo(
-            'All plans have the stack megatron, but by default `zero: 3` runs as fsdp, which is '
-            'slower.\nSet `cluster.device.stack` to the one that you use, and search again.\n'
-        )
     _show_choice(rows[0], safe)
 
 
-def _as_data(ranked: Ranked, workers: int, result: SearchResult) -> dict[str, Any]:
+def _as_data(
+    ranked: Ranked, scenario: Scenario, workers: int, result: SearchResult
+) -> dict[str, Any]:
+    from bosphorus.simulator.scenario.tools.planning import assumed_device
+
     step, verdict = ranked.step, result.verdicts[ranked.plan]
+    settings, device = ranked.plan.settings(workers), assumed_device(scenario)
+    if scenario.parallelism and not scenario.parallelism.check_memory:
+        settings['check_memory'] = False
     return {
-        'parallelism': {
-            key: value for key, value in ranked.plan.settings().items() if value not in ((), None)
-        },
+        'cluster': {'device': device} if device else {},
+        'parallelism': {key: value for key, value in settings.items() if value not in ((), None)},
         'step_seconds': step.seconds,
         'tokens_per_second': workers * step.tokens_per_second,
         'mfu': step.mfu,
-        'peak_memory_bytes': step.memory.total,
+        'peak_memory_bytes': step.memory.total + result.algorithm_state,
         'fits': verdict != 'does not fit',
         'memory_verdict': verdict,
         'step': step.breakdown._asdict(),
-        'memory': step.memory._asdict(),
+        'memory': {**step.memory._asdict(), 'algorithm state': result.algorithm_state},
     }
 
 
@@ -134,13 +135,17 @@ def _show_ranking(rows: list[dict[str, Any]], title: str) -> None:
 
 def _show_choice(fastest: dict[str, Any], safe: dict[str, Any] | None) -> None:
     """Print the fastest plan as YAML, after the fastest one that is not marginal if they differ."""
-    from bosphorus.simulator.scenario.spec import to_yaml
-
     if safe is None:
         click.echo('No plan fits with a margin. Use more GPUs, or leave more settings unset.\n')
     elif safe != fastest:
         slower = safe['step_seconds'] / fastest['step_seconds'] - 1
         click.echo(f'The fastest plan that is not marginal takes {slower:.1%} longer per step:\n')
-        click.echo(to_yaml({'parallelism': safe['parallelism']}))
+        click.echo(_as_yaml(safe))
     click.echo('The fastest plan:\n')
-    click.echo(to_yaml({'parallelism': fastest['parallelism']}), nl=False)
+    click.echo(_as_yaml(fastest), nl=False)
+
+
+def _as_yaml(row: dict[str, Any]) -> str:
+    from bosphorus.simulator.scenario.spec import to_yaml
+
+    return to_yaml({key: row[key] for key in ('cluster', 'parallelism') if row[key]})

@@ -81,7 +81,7 @@ def workload_of(setup: RunSetup) -> Workload:
     }
     if predicts_next_token(learning.data.task):
         per_round['tokens'] = samples * mean_tokens(learning.data)
-    stop = stop_of(scenario, setup.graph)
+    stop = stop_of(scenario)
     limits = {unit: limit for unit in per_round if (limit := getattr(stop, unit))}
     rounds = min((ceil(limit / per_round[unit]) for unit, limit in limits.items()), default=inf)
     every = scenario.evaluate.every

@@ -150,7 +150,7 @@ class Draw:
             shape = {'num_layers': 2, 'width': 8, 'heads': 2, 'vocabulary': 16, 'seq_length': 8}
             return {
                 'learning': {'simulate_as': {'transformer': shape}},
-                'parallelism': {**PLANS[self.training], 'data': 1, 'global_batch_size': 4},
+                'parallelism': {**PLANS[self.training], 'data': 1, 'global_batch_size': 8},
             }
         model = {'mlp': {'hidden': [8, 8]}} if self.training in SPLIT_MODELS else 'linear'
         return {

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from collections import defaultdict
 from collections.abc import Sequence
 from typing import Any
 
@@ -10,13 +11,14 @@ from markupsafe import Markup
 from bosphorus.analysis.arrangement.groups import Group
 from bosphorus.analysis.metrics.scaling import simulated_model
 from bosphorus.analysis.report.study import Study
-from bosphorus.analysis.report.summary.notes import MAX_ITEMS
+from bosphorus.analysis.report.summary.notes import MAX_ITEMS, variant_names
 from bosphorus.analysis.report.summary.sentence import (
     EMPTY,
     Phrase,
     as_name,
     compose,
     join_few,
+    join_words,
     render,
 )
 from bosphorus.analysis.wording.naming import component_name
@@ -30,6 +32,27 @@ def proxy_notice(study: Study) -> Markup:
     """
     groups = [group for group in study.groups if simulated_model(group.first)]
     return render(_describe_models(study, groups) if groups else EMPTY)
+
+
+def batch_notice(study: Study) -> Phrase:
+    """State the sequences per step of the plans, if any of them has several workers."""
+    by_batch = defaultdict[tuple[int, int], list[Group]](list)
+    for group in study.groups:
+        if details := group.first.summary.get('parallelism'):
+            by_batch[details['plan']['global_batch_size'], details['workers']].append(group)
+    if all(workers == 1 for _, workers in by_batch):
+        return EMPTY
+    clauses = []
+    for (batch, workers), groups in [*by_batch.items()][:MAX_ITEMS]:
+        split = f'{batch // workers:,} on each of {workers:,} workers'
+        clause = compose('{} in total, {}', f'{batch:,}', split if workers > 1 else 'on one worker')
+        is_common = len(groups) == len(study.groups)
+        clauses.append(
+            clause if is_common else compose('{} for {}', clause, variant_names(study, groups))
+        )
+    if len(by_batch) > MAX_ITEMS:
+        clauses.append(compose('and {} more', len(by_batch) - MAX_ITEMS))
+    return compose('Sequences per step: {}', join_words(*clauses, separator='; '))
 
 
 def _describe_models(study: Study, groups: Sequence[Group]) -> Phrase:

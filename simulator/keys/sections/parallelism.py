@@ -30,7 +30,7 @@ class Parallelism(Section):
         'fsdp': 'For FSDP, set `zero: 3`.',
         **dict.fromkeys(
             ('micro_batches', 'gradient_accumulation_steps'),
-            'The number of micro-batches is derived as global_batch_size / (data x '
+            'The number of micro-batches is derived as global_batch_size / (workers x data x '
             'micro_batch_size).',
         ),
     }
@@ -42,7 +42,7 @@ class Parallelism(Section):
     data: Annotated[Degree, Alias('dp')] | None = None
     """Data-parallel degree within a worker. By default a worker fills one site or the cluster."""
     global_batch_size: Batch
-    """Number of sequences that one worker processes per step."""
+    """Sequences per step of the whole job. They are divided equally among the workers."""
     micro_batch_size: Batch = 1
     """Sequences per forward pass. Gradients accumulate over the micro-batches of a step."""
     schedule: Annotated[Choice, PIPELINE_SCHEDULES] = PIPELINE_SCHEDULES.choice('1f1b')

@@ -10,8 +10,12 @@ from typing import Any
 
 from bosphorus.simulator.assembly.cluster import build_cluster_setup
 from bosphorus.simulator.assembly.deployment import deployment_of, site_size
+from bosphorus.simulator.assembly.predictions import memory_requirements
+from bosphorus.simulator.assembly.setup import build_run_info
+from bosphorus.simulator.cluster.devices.presets import DEFAULT_STACK
 from bosphorus.simulator.diagnostics.errors import BosphorusError, Problem, ScenarioError
 from bosphorus.simulator.keys.schema import Scenario
+from bosphorus.simulator.keys.sections.parallelism import Parallelism
 from bosphorus.simulator.scenario.checks.errors.parallelism import check_requirements
 from bosphorus.simulator.scenario.load import load
 from bosphorus.simulator.signatures import Violation
@@ -73,7 +77,15 @@ def best_plans(scenario: Scenario, top: int) -> tuple[SearchResult, int]:
             f"The product of the parallelism degrees ({fixed}) does not divide the cluster's "
             f'{world.workers} GPUs. Change the degrees or leave them unset.'
         )
-    result = search(replace(deployment, workers=1), gpus, settings, top)
+    workers = world.workers // gpus
+    if (batch := section.global_batch_size) % workers:
+        raise _error(
+            f'`global_batch_size` must be a multiple of the {workers} workers, found {batch}. '
+            f'Use {-(-batch // world.workers) * world.workers}.'
+        )
+    settings['global_batch_size'] = batch // workers
+    state = _algorithm_state(scenario, workers, gpus) if workers > 1 else 0.0
+    result = search(replace(deployment, workers=1), gpus, settings, top, state)
     if result.smallest is None:
         raise _error(
             f'No valid parallelism plan exists for {gpus} GPUs. For example, one candidate '
@@ -81,7 +93,7 @@ def best_plans(scenario: Scenario, top: int) -> tuple[SearchResult, int]:
         )
     if not result.ranking:
         needed, plan = result.smallest
-        capacity = format_bytes(float(world.devices.memory[:gpus].min()))
+        capacity = format_bytes(result.capacity)
         raise _error(
             f'None of the {result.possible} valid plans for {gpus} GPUs fits in {capacity}. '
             f'The smallest requires {format_bytes(needed)} per GPU (tensor {plan.tensor}, '
@@ -89,7 +101,28 @@ def best_plans(scenario: Scenario, top: int) -> tuple[SearchResult, int]:
             f'{plan.recompute}). Use more or larger GPUs, or leave more plan settings unset '
             'so that the search can choose them.'
         )
-    return result, world.workers // gpus
+    return result, workers
+
+
+def _algorithm_state(scenario: Scenario, workers: int, gpus: int) -> float:
+    """Return the bytes per GPU that `training` adds, which are equal for all plans on *gpus*."""
+    section = Parallelism(data=gpus, global_batch_size=workers * gpus)
+    unsplit = scenario.model_copy(update={'parallelism': section})
+    return memory_requirements(unsplit, build_run_info(unsplit))[0].bytes['algorithm state']
+
+
+def assumed_device(scenario: Scenario) -> dict[str, Any]:
+    """Return `cluster.device` with the stack that the search uses, or {} if it has no preset.
+
+    A run's default stack depends on the plan, but one ranking needs one stack.
+    """
+    device = scenario.cluster.device
+    if not device.preset:
+        return {}
+    implied = device.model_validate({'preset': device.preset}).model_dump(mode='json')
+    settings = device.model_dump(mode='json')
+    written = {key: value for key, value in settings.items() if value != implied[key]}
+    return {'preset': device.preset, **written, 'stack': device.stack or DEFAULT_STACK}
 
 
 def _error(message: str) -> ScenarioError:

@@ -15,6 +15,8 @@ from itertools import chain, product
 from math import gcd, inf
 from typing import Any, NamedTuple, get_args
 
+import numpy as np
+
 from bosphorus.simulator.learning.profiles.architecture import Architecture
 from bosphorus.simulator.training.basics.gpus.chunks import model_chunks
 from bosphorus.simulator.training.basics.gpus.costs import Call, PassCost, update_cost
@@ -64,6 +66,8 @@ class SearchResult:
         The unfitted settings and the expected error of the fastest plan.
     capacity : float
         The memory of the smallest GPU in bytes.
+    algorithm_state : float
+        The bytes per GPU that the training algorithm adds to any plan, such as an outer optimizer.
     verdicts : dict
         The memory verdict of each simulated plan.
     possible, fitting, simulated : int
@@ -84,6 +88,7 @@ class SearchResult:
     outside_fit: list[str] = field(default_factory=list)
     margins: list[str] = field(default_factory=list)
     capacity: float = inf
+    algorithm_state: float = 0.0
     verdicts: dict[ParallelPlan, MemoryVerdict] = field(default_factory=dict)
 
 
@@ -212,16 +217,24 @@ def _compute_bound(deployment: Deployment, plan: ParallelPlan) -> float:
     return float(busiest * deployment.slowdown.min())
 
 
-def search(deployment: Deployment, gpus: int, given: Mapping[str, Any], top: int) -> SearchResult:
+def search(
+    deployment: Deployment,
+    gpus: int,
+    given: Mapping[str, Any],
+    top: int,
+    algorithm_state: float = 0.0,
+) -> SearchResult:
     """Find the fastest parallel plans that fit in memory.
 
     The search uses the first *gpus* GPUs of the deployment, and returns up to *top* plans. The
-    settings in *given* are fixed. ``deployment.plan`` is ignored.
+    settings in *given* are fixed. ``deployment.plan`` is ignored. Each GPU also holds the bytes
+    of *algorithm_state*.
     """
     model, profile = deployment.model, deployment.profile
     network = GpuNetwork(deployment.network, profile, deployment.settings, streams=gpus)
     layouts: dict[tuple[Any, ...], Layout] = {}
-    result = SearchResult(capacity=float(deployment.devices.memory[:gpus].min()))
+    memory = np.delete(deployment.devices.memory, deployment.servers)
+    result = SearchResult(capacity=float(memory.min()), algorithm_state=algorithm_state)
     bounded, verdicts = [], []
     for number, (plan, verdict) in enumerate(_fitting_plans(deployment, gpus, given, result)):
         verdicts.append(verdict)
@@ -258,7 +271,8 @@ def search(deployment: Deployment, gpus: int, given: Mapping[str, Any], top: int
             slowest = result.ranking[-1].step.seconds
     for best, step in result.ranking[:1]:
         result.outside_fit = outside_fit(deployment, best)
-        result.margins = margin_notes(deployment, best, step.memory.total, result.capacity)
+        needed = step.memory.total + algorithm_state
+        result.margins = margin_notes(deployment, best, needed, result.capacity)
     return result
 
 
@@ -279,7 +293,7 @@ def _fitting_plans(
             result.rejection = result.rejection or f'{error[0]}: {error[1]}'
             continue
         result.possible += len(_orders(plan.pipeline, plan.data, given))
-        needed = peak_memory(model, plan, profile).total
+        needed = peak_memory(model, plan, profile).total + result.algorithm_state
         if result.smallest is None or needed < result.smallest[0]:
             result.smallest = needed, plan
         if needed <= result.capacity or not deployment.checks_memory:

@@ -43,7 +43,10 @@ def plan_summary(
     verdict = plan_verdict(model, plan, deployment.profile, fullest.total, capacity)
     details: dict[str, Any] = {
         'workers': deployment.workers,
-        'plan': {**plan.settings(), 'layers': list(plan.chunk_layers(model.num_layers))},
+        'plan': {
+            **plan.settings(deployment.workers),
+            'layers': list(plan.chunk_layers(model.num_layers)),
+        },
         'micro_batches': plan.micro_batches,
         'memory': dict(fullest.bytes),
         'capacity': capacity,

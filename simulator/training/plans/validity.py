@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Iterator
 from dataclasses import replace
+from math import prod
 from typing import Any
 
 from bosphorus.simulator.cluster.devices.profile import DeviceProfile
@@ -34,8 +35,10 @@ def divisors(number: int) -> list[int]:
     return sorted({*small, *(number // factor for factor in small)})
 
 
-def plan_errors(model: Architecture, plan: ParallelPlan) -> Iterator[tuple[str, str]]:
-    """Yield a (key, error message) pair for each invalid setting of a plan."""
+def plan_errors(
+    model: Architecture, plan: ParallelPlan, workers: int = 1
+) -> Iterator[tuple[str, str]]:
+    """Yield a (key, error message) pair for each invalid setting of the plan of *workers*."""
     degrees = [degree for degree in divisors(model.num_heads) if _splits_kv(model, degree)]
     if plan.tensor not in degrees:
         heads = f'{model.num_heads} attention heads ({model.num_kv_heads} key-value heads)'
@@ -52,16 +55,24 @@ def plan_errors(model: Architecture, plan: ParallelPlan) -> Iterator[tuple[str, 
     yield from _expert_errors(model, plan)
     if plan.tensor_overlap and plan.tensor > 1 and not plan.sequence_parallel:
         yield 'tensor_overlap', 'Overlap requires `sequence_parallel: true`. Set it as well.'
-    batch, unit = plan.global_batch_size, plan.data * plan.micro_batch_size
-    if batch % unit:
-        message = (
-            f'The batch size must be a multiple of `data` x `micro_batch_size` = {plan.data} '
-            f'x {plan.micro_batch_size} = {unit}, found {batch}. Use '
-            f'{-(-batch // unit) * unit}, or change `data` or `micro_batch_size`.'
-        )
+    if message := batch_error(workers * plan.global_batch_size, plan, workers):
         yield 'global_batch_size', message
     else:
-        yield from _schedule_errors(plan)
+        yield from _schedule_errors(plan, workers)
+
+
+def batch_error(batch: int, plan: ParallelPlan, workers: int) -> str:
+    """Return an error if the *batch* of all *workers* is not whole micro-batches, or else ''."""
+    factors = {'the workers': workers} if workers > 1 else {}
+    factors |= {'`data`': plan.data, '`micro_batch_size`': plan.micro_batch_size}
+    unit = prod(factors.values())
+    if not batch % unit:
+        return ''
+    return (
+        f'The batch size must be a multiple of {" x ".join(factors)} = '
+        f'{" x ".join(map(str, factors.values()))} = {unit}, found {batch}. Use '
+        f'{-(-batch // unit) * unit}, or change `data` or `micro_batch_size`.'
+    )
 
 
 def precision_errors(
@@ -155,7 +166,7 @@ def _layer_errors(model: Architecture, plan: ParallelPlan) -> Iterator[tuple[str
         )
 
 
-def _schedule_errors(plan: ParallelPlan) -> Iterator[tuple[str, str]]:
+def _schedule_errors(plan: ParallelPlan, workers: int) -> Iterator[tuple[str, str]]:
     if (passes := 2 * plan.chunks * plan.micro_batches) > MAX_PASSES:
         message = (
             f'{plan.micro_batches:,} micro-batches require {passes:,} passes per step, but at '
@@ -164,7 +175,7 @@ def _schedule_errors(plan: ParallelPlan) -> Iterator[tuple[str, str]]:
         )
         yield 'global_batch_size', message
         return
-    unit = plan.data * plan.micro_batch_size * plan.pipeline
+    unit = workers * plan.data * plan.micro_batch_size * plan.pipeline
     if message := interleaving_error(plan, f'Set `global_batch_size` to a multiple of {unit}'):
         yield 'virtual_stages', message
     elif schedule_of(plan).is_custom and (message := _custom_schedule_error(plan)):

@@ -211,7 +211,7 @@ def plans_with_server(folder, training, settings=(), **per_step):
     cluster = nodes(8, servers=3 if training is HIERARCHY else 1) | dict(settings)
     if per_step:
         cluster['stragglers'] = {'per_step': per_step}
-    plan = {'parallelism': {'data': 2, 'global_batch_size': 64}, 'stop': {'rounds': 12}}
+    plan = {'parallelism': {'data': 2, 'global_batch_size': 256}, 'stop': {'rounds': 12}}
     return simulate(folder, cluster, training=training, **PLAN | plan)
 
 
@@ -343,7 +343,10 @@ SAVES_LESS = 'Removing the slow GPUs may save much less time'
 
 def plans_with_and_without(folder, training, gpus, **per_step):
     variants = {'healthy': {}, 'slow': {'cluster': {'stragglers': {'per_step': per_step}}}}
-    plan = PLAN | {'parallelism': {'data': 2, 'global_batch_size': 64}, 'stop': {'time': '100 s'}}
+    plan = PLAN | {
+        'parallelism': {'data': 2, 'global_batch_size': 32 * gpus},
+        'stop': {'time': '100 s'},
+    }
     results = simulate(folder, nodes(gpus, servers=1), training=training, variants=variants, **plan)
     healthy, slow = (run.summary for run in results.runs)
     saved = slow['step_seconds'] - healthy['step_seconds']
@@ -388,7 +391,7 @@ def test_slow_gpus_get_no_notice_if_a_rerun_saves_their_time(tmp_path, training,
 
 def test_the_notice_on_slow_gpus_needs_no_traces(tmp_path):
     cluster = nodes(32, servers=1) | {'stragglers': {'per_step': {'delay': '2 s', 'nodes': 0}}}
-    plan = PLAN | {'parallelism': {'data': 2, 'global_batch_size': 64}}
+    plan = PLAN | {'parallelism': {'data': 2, 'global_batch_size': 1024}}
     record = dict.fromkeys(('messages', 'spans', 'links', 'routes', 'nodes'), False)
     results = simulate(tmp_path, cluster, training='parameter_server', record=record, **plan)
     assert SAVES_LESS in notice_lines(study_of(results))
@@ -418,7 +421,7 @@ def test_work_after_a_reply_does_not_hide_the_slow_gpu_of_another_worker(tmp_pat
 def test_sybils_on_one_slow_gpu_each_add_its_delay(tmp_path):
     sections = {
         'learning': PLAN['learning'] | {'data': 'digits', 'model': 'linear', 'optimizer': 'sgd'},
-        'parallelism': {'data': 2, 'global_batch_size': 64},
+        'parallelism': {'data': 2, 'global_batch_size': 256},
         'training': fedavg(clients_per_round=3),
         'adversary': {'workers': {'nodes': [0, 2], 'devices': 1, 'attack': 'sign_flip'}},
         'stop': {'rounds': 12},
@@ -445,13 +448,13 @@ def test_an_asynchronous_plan_names_a_gpu_only_if_it_causes_most_of_the_loss(
 @pytest.mark.parametrize(('gpu', 'delay'), [(0, 4 * 20), (2, 0)])
 def test_centralized_training_waits_only_for_the_gpus_of_the_first_worker(tmp_path, gpu, delay):
     cluster = nodes(8) | {'stragglers': {'per_step': {'delay': '20 s', 'nodes': gpu}}}
-    plan = PLAN | {'parallelism': {'data': 2, 'global_batch_size': 64}}
+    plan = PLAN | {'parallelism': {'data': 2, 'global_batch_size': 256}}
     results = simulate(tmp_path, cluster, training={'centralized': {'local_steps': 1}}, **plan)
     assert causes(results).get('straggler', 0) == pytest.approx(delay, rel=0.01)
 
 
 def test_the_steps_that_backup_workers_drop_are_not_called_failures(tmp_path):
-    plan = PLAN | {'parallelism': {'data': 2, 'global_batch_size': 64}}
+    plan = PLAN | {'parallelism': {'data': 2, 'global_batch_size': 256}}
     checkpoint = {'every': '100 s', 'save': '1 ms'}
     results = simulate(
         tmp_path, nodes(8, servers=1), training=backup('drop'), checkpoint=checkpoint, **plan

@@ -243,7 +243,7 @@ def test_goodput_accounts_for_a_pause(tmp_path, workers):
             'device': {'preset': 'H100'},
         },
         'learning': {'simulate_as': 'llama3_8b'},
-        'parallelism': {'tensor': 8, 'data': 1, 'global_batch_size': 4},
+        'parallelism': {'tensor': 8, 'data': 1, 'global_batch_size': 4 * workers},
         'training': 'all_reduce' if workers > 1 else 'single_worker',
     }
     pause = {'device_down': {'devices': 3, 'at': '100 ms', 'until': '100 s'}}

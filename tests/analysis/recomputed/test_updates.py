@@ -147,7 +147,7 @@ CHECKPOINTED = {
     'cluster.device': 'a100_80gb',
     'learning.simulate_as': 'gpt2',
     'learning.model': 'mlp',
-    'parallelism': {'data': 2, 'global_batch_size': 48},
+    'parallelism': {'data': 2, 'global_batch_size': 48 * WORKERS},
     'checkpoint': {'every': '8 steps', 'save': '1 us', 'restart': '1 s'},
 }
 THREE_SERVERS = {'cluster.topology.star.servers': 3}

@@ -65,7 +65,7 @@ def test_frozen_weights_take_memory_but_no_optimizer_state(tmp_path):
         run(tmp_path, LLAMA, device={'memory': '16 GB'})
 
 
-PLAN = {'global_batch_size': 2, 'data': 1}
+PLAN = {'global_batch_size': 4, 'data': 1}
 
 
 def test_workers_of_a_parallel_plan_exchange_the_adapters(tmp_path):

@@ -225,7 +225,7 @@ def test_a_rollback_to_a_checkpoint_is_replayed(tmp_path):
         rounds=12,
         learning={'simulate_as': 'gpt2'},
         cluster={'topology': {'gpu_nodes': {'workers': 4, 'gpus_per_node': 2}}},
-        parallelism={'data': 2, 'global_batch_size': 16},
+        parallelism={'data': 2, 'global_batch_size': 32},
         checkpoint={'every': '4 steps', 'save': '1 us', 'restart': '5 s'},
     )
     scenario['cluster']['device'] = 'a100_80gb'

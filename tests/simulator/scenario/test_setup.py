@@ -105,7 +105,7 @@ def test_a_run_never_shares_its_network_with_the_checks(runs):
 GROUPS = """
 stop: {rounds: 1}
 cluster: {topology: {gpu_nodes: {workers: 64}}, device: h100_80gb}
-parallelism: {tensor: TENSOR, data: 1, global_batch_size: 8}
+parallelism: {tensor: TENSOR, data: 1, global_batch_size: 512}
 learning: {data: digits, model: linear, optimizer: sgd, simulate_as: llama_7b}
 training: {all_reduce: {aggregation: trimmed_mean}}
 adversary: {ranks: {fraction: 0.25, attack: sign_flip}}

@@ -109,7 +109,7 @@ def test_without_checkpoints_the_only_replica_starts_over(run):
 
 @pytest.mark.slow
 def test_a_worker_with_peers_copies_their_state_instead(run, trace):
-    sections = {'parallelism': {'data': 8, 'global_batch_size': 64}, 'training': 'all_reduce'}
+    sections = {'parallelism': {'data': 8, 'global_batch_size': 128}, 'training': 'all_reduce'}
     calm = run({'steps': 20}, **sections)['simulated_seconds']
     checkpoint = {'every': '10 steps', 'save': '1 s', 'restart': '1 s', 'spare_nodes': 1}
     saving = run({'steps': 20}, checkpoint={'every': '10 steps', 'save': '1 s'}, **sections)

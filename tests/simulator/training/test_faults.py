@@ -148,7 +148,7 @@ def test_a_plan_that_never_continues_stalls_during_another_fault(tmp_path, fault
             'faults': [fault, {'slow_link': _quantities(SLOW_DAY)}],
         },
         'learning': {'simulate_as': 'gpt2'},
-        'parallelism': {'data': 2, 'global_batch_size': 4},
+        'parallelism': {'data': 2, 'global_batch_size': 4 * workers},
         'training': 'all_reduce',
         'stop': {'steps': 3},
     }
@@ -179,7 +179,7 @@ def test_a_failed_link_within_a_worker_does_not_hold_its_messages_to_others(tmp_
                 'faults': [*faults],
             },
             'learning': {'simulate_as': 'gpt2'},
-            'parallelism': {'data': 2, 'global_batch_size': 4},
+            'parallelism': {'data': 2, 'global_batch_size': 8},
             'training': 'all_reduce',
             'stop': {'steps': 1},
         }
@@ -203,7 +203,7 @@ def test_a_stopped_worker_whose_crash_is_still_to_come_is_no_stall(tmp_path):
             ],
         },
         'learning': {'simulate_as': 'gpt2'},
-        'parallelism': {'pipeline': 2, 'data': 1, 'global_batch_size': 4},
+        'parallelism': {'pipeline': 2, 'data': 1, 'global_batch_size': 8},
         'training': {'all_reduce': {'timeout': '10 s'}},
         'stop': {'rounds': 5},
     }

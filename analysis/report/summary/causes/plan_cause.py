@@ -3,12 +3,13 @@
 from __future__ import annotations
 
 from collections.abc import Sequence
-from math import isclose, prod
+from math import isclose
 from statistics import fmean
 from typing import Final
 
 from bosphorus.analysis.arrangement.groups import Group
 from bosphorus.analysis.causes.plans import VISIBLE, Breakdown, break_down
+from bosphorus.analysis.metrics.scaling import gpus_per_worker
 from bosphorus.analysis.ranking.measures import Criterion
 from bosphorus.analysis.report.summary.outcomes import SAME_TIME, Comparison
 from bosphorus.analysis.report.summary.sentence import (
@@ -19,7 +20,6 @@ from bosphorus.analysis.report.summary.sentence import (
 from bosphorus.analysis.wording.text import quantity, share
 
 _LARGE: Final = 0.45  # of the gap, for the named parts: a third, and a margin for hidden parts
-_DIMENSIONS: Final = ('tensor', 'pipeline', 'data', 'context')
 _USEFUL: Final = ('compute', 'kept')
 
 
@@ -121,9 +121,6 @@ def _telling_part(
 
 
 def _differ_in_gpus(pair: Comparison) -> bool:
-    sections = [group.first.summary.get('parallelism') for group in pair.groups]
-    gpus = {
-        section['workers'] * prod(section['plan'].get(key, 1) for key in _DIMENSIONS)
-        for section in filter(None, sections)
-    }
+    runs = [group.first for group in pair.groups if group.first.summary.get('parallelism')]
+    gpus = {run.summary['parallelism']['workers'] * gpus_per_worker(run) for run in runs}
     return len(gpus) > 1

@@ -8,7 +8,7 @@ from math import prod
 import networkx as nx
 
 from bosphorus.simulator.assembly.cluster import device_profile_of
-from bosphorus.simulator.assembly.deployment import architecture_of, plan_of, site_size
+from bosphorus.simulator.assembly.deployment import architecture_of, plan_of
 from bosphorus.simulator.keys.schema import Scenario
 from bosphorus.simulator.signatures import Violation
 from bosphorus.simulator.training.basics.run_info import nodes_with
@@ -51,7 +51,7 @@ def check_plan(scenario: Scenario, graph: nx.Graph[int]) -> Iterator[Violation]:
     section, model = scenario.parallelism, architecture_of(scenario)
     if section is None or model is None:
         return
-    gpus, plan = len(nodes_with(graph, 'worker')), plan_of(section, site_size(graph))
+    gpus, plan = len(nodes_with(graph, 'worker')), plan_of(section, graph)
     if gpus % plan.gpus:
         degrees = {'tensor': plan.tensor, 'pipeline': plan.pipeline}
         if plan.context > 1:
@@ -66,9 +66,17 @@ def check_plan(scenario: Scenario, graph: nx.Graph[int]) -> Iterator[Violation]:
         )
         yield Violation(('parallelism',), message, at_key=True)
         return
-    from bosphorus.simulator.training.plans.validity import plan_errors, precision_errors
+    from bosphorus.simulator.training.plans.validity import (
+        batch_error,
+        plan_errors,
+        precision_errors,
+    )
 
-    errors = list(plan_errors(model, plan))
+    workers = gpus // plan.gpus
+    if workers > 1 and (message := batch_error(section.global_batch_size, plan, workers)):
+        yield Violation(('parallelism', 'global_batch_size'), message)
+        return
+    errors = list(plan_errors(model, plan, workers))
     if profile := device_profile_of(scenario.cluster):
         errors += precision_errors(model, plan, profile)
     for key, message in errors:

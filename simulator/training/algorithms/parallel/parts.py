@@ -11,7 +11,6 @@ import numpy as np
 from annotated_types import Ge
 
 from bosphorus.simulator.diagnostics.errors import PlacementError
-from bosphorus.simulator.diagnostics.notices import warn
 from bosphorus.simulator.learning import Learning, freeze_array
 from bosphorus.simulator.learning.arrays import Floats, Integers
 from bosphorus.simulator.learning.gradients.requests import GRADIENT
@@ -75,13 +74,11 @@ def check_grid(
             'Splitting a model across devices requires the same mini-batch size on all '
             'workers. Set `learning.batch_size` to an integer.'
         )
-    if info.model is not None and not info.profile.layers:
-        warn(
-            '`learning.simulate_as` specifies only a model size, so the split uses the '
-            'layers of the trained model, scaled to that size. Activations are not scaled, '
-            'so traffic and memory are underestimated. Specify a model such as `llama_7b`, '
-            'or an architecture with `{transformer: {...}}`.',
-            kind='approximate_costs',
+    if info.model is not None and not info.profile.layers and info.scale.is_proxy:
+        yield (
+            'Splitting a model sends its activations, but `learning.simulate_as` gives only a '
+            'size, which does not determine them. Specify a model such as `llama_7b`, or an '
+            'architecture with `{transformer: {...}}`.'
         )
 
 

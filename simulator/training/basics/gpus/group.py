@@ -11,6 +11,7 @@ import numpy as np
 from bosphorus.simulator.cluster.cluster import Cluster
 from bosphorus.simulator.cluster.devices.stragglers import has_delay, split_step
 from bosphorus.simulator.learning.arrays import Integers
+from bosphorus.simulator.training.basics.gpus.checkpoint_schedule import CheckpointSchedule
 from bosphorus.simulator.training.basics.gpus.deployment import Deployment, Floats
 from bosphorus.simulator.training.basics.gpus.grouping import crash_together
 from bosphorus.simulator.training.basics.gpus.step_causes import Degradation, Step, StepCauses
@@ -53,6 +54,7 @@ class GpuGroup:
         deployment: Deployment,
         worker: int,
         links: StripedLinks,
+        schedule: CheckpointSchedule,
     ):
         self._cluster, self._deployment, self._worker = cluster, deployment, worker
         self._striped = links
@@ -68,7 +70,7 @@ class GpuGroup:
         self._degradations: dict[bytes, Degradation] = {}
         self._degradation: Degradation | None = None
         self._degraded_since = 0.0
-        self._checkpoint_progress = 0.0
+        self._schedules = schedule, CheckpointSchedule(cluster)  # with and without a barrier
         self.undisturbed_seconds = 0.0
         self.undisturbed_steps = 0
         self._cycle_start = 0.0
@@ -149,7 +151,7 @@ class GpuGroup:
         self.causes.add_steps(sampled)
         return seconds * scale
 
-    def checkpoint_seconds(self, steps: int, seconds: float) -> float:
+    def checkpoint_seconds(self, round_: int, steps: int, seconds: float) -> float:
         """Return the time spent saving checkpoints during the next *steps* training steps.
 
         Used in runs with several workers. A single worker uses `Checkpoints`.
@@ -157,20 +159,17 @@ class GpuGroup:
         settings = self._cluster.checkpointing
         if settings is None:
             return 0.0
-        interval = settings.interval(self._cluster.failure_rate)
-        self._checkpoint_progress += (
-            steps / settings.steps if settings.steps else seconds / interval
-        )
-        due = int(self._checkpoint_progress + 1e-9)
-        self._checkpoint_progress -= due
-        self.has_saved |= due > 0
-        saving = min(due, steps) * settings.save
+        schedule = self._schedules[self._cluster.is_asynchronous]
+        saving = schedule.start_task(self._worker, round_, steps, seconds) * settings.save
+        self.has_saved |= saving > 0
         self._cycle_start += saving
         return saving
 
     def restart_checkpoint_interval(self) -> None:
         """Count the time until the next checkpoint from now, because one has just been loaded."""
-        self._checkpoint_progress, self.has_saved = 0.0, False
+        self.has_saved = False
+        for schedule in self._schedules:
+            schedule.restart()
 
     @property
     def steady_seconds(self) -> float:
@@ -213,20 +212,26 @@ class GpuGroup:
     def _links(self) -> Integers:
         return self._deployment.layout(self._worker).links()
 
-    def _crashed(self, device: int) -> None:
+    def _interrupt_cycle(self) -> None:
         self._cycle_steps = 0
+        for schedule in self._schedules:
+            schedule.interrupt()
+
+    def _crashed(self, device: int) -> None:
+        self._interrupt_cycle()
         if device == self.leader:
             self.has_saved = False
             self._end_steps()
 
     def _returned(self, _: int) -> None:
-        self._cycle_steps = 0
+        self._interrupt_cycle()
+        self._schedules[0].repeat_round()
 
     def _track_outage(self, part: tuple[str, int], *, is_down: bool) -> None:
         if is_down != (part in self._outages):
             self._outages ^= {part}
             self.saw_outage = True
-            self._cycle_steps = 0
+            self._interrupt_cycle()
 
     def _rate_changed(self, device: int, rate: float) -> None:
         self._track_outage(('device', device), is_down=rate == 0)

@@ -89,10 +89,11 @@ class ParallelPlan:
         """The number of micro-batches that each pipeline processes per step."""
         return self.global_batch_size // (self.data * self.micro_batch_size)
 
-    def settings(self) -> dict[str, Any]:
-        """Return the fields as plain data."""
+    def settings(self, workers: int = 1) -> dict[str, Any]:
+        """Return the keys of `parallelism` for a job in which all *workers* have this plan."""
         schedule = self.schedule if isinstance(self.schedule, str) else self.schedule.plain()
-        return {**vars(self), 'schedule': schedule}
+        batch = workers * self.global_batch_size
+        return {**vars(self), 'schedule': schedule, 'global_batch_size': batch}
 
     def tokens(self, seq_length: int) -> float:
         """Return the number of tokens that one replica processes per pass."""

@@ -167,7 +167,7 @@ def plan(training='single_worker', workers=8, **degrees):
         'stop': {'steps': 3},
         'cluster': GPU_NODE | {'topology': {'gpu_nodes': {'workers': workers}}},
         'learning': {'simulate_as': 'gpt3_1b'},
-        'parallelism': {'global_batch_size': 8, **degrees},
+        'parallelism': {'global_batch_size': workers, **degrees},
         'training': training,
     }
 

@@ -22,7 +22,7 @@ cluster:
   link: {bandwidth: 400 Gb/s, latency: 2 us}
   device: {preset: H100, stack: megatron}
 learning: {simulate_as: gpt3_1b}
-parallelism: {tensor: 8, global_batch_size: 8}
+parallelism: {tensor: 8, global_batch_size: 16}
 """
 
 

@@ -13,7 +13,7 @@ RACKS = {
 PLAN = {
     'cluster': {'topology': {'gpu_nodes': {'workers': 4, 'gpus_per_node': 2}}, 'device': 'a100'},
     'learning': {'simulate_as': 'gpt2'},
-    'parallelism': {'data': 2, 'global_batch_size': 8},
+    'parallelism': {'data': 2, 'global_batch_size': 16},
     'stop': {'rounds': 3},
 }
 ASYNCHRONOUS = {'parameter_server': {'sync': 'asp'}}

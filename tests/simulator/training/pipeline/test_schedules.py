@@ -268,7 +268,7 @@ def test_a_run_simulates_each_distinct_step_of_a_plan_once(run, monkeypatch, wor
         return simulate(deployment, *args, **options)
 
     monkeypatch.setattr(Deployment, 'simulate', record)
-    scenario = plan(2, 4, '1f1b', [1, 3])
+    scenario = plan(2, 4 * workers, '1f1b', [1, 3])
     scenario['cluster']['topology'] = {'gpu_nodes': {'workers': 2 * workers, 'gpus_per_node': 2}}
     run(scenario | ({'training': 'all_reduce'} if workers > 1 else {}))
     # The checks have deployments of their own. All workers share the step on free links.

@@ -15,7 +15,7 @@ pytestmark = [pytest.mark.slow, pytest.mark.filterwarnings('ignore::UserWarning'
 LENGTH = 1024  # of GPT-2
 PARAMETERS = 124.4e6
 PROXY = {'data': 'text', 'model': 'ngram', 'optimizer': 'sgd'}
-TWO_WORKERS = {'parallelism': {'data': 8, 'global_batch_size': 8}, 'training': 'all_reduce'}
+TWO_WORKERS = {'parallelism': {'data': 8, 'global_batch_size': 16}, 'training': 'all_reduce'}
 
 
 @pytest.fixture(autouse=True)

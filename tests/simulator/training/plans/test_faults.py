@@ -15,7 +15,7 @@ cluster:
   transport: ideal
   device: a100_80gb
 learning: {simulate_as: gpt2}
-parallelism: {data: 2, global_batch_size: 16}
+parallelism: {data: 2, global_batch_size: 32}
 training: all_reduce
 """
 CHECKPOINT = {'checkpoint': {'every': '4 steps', 'save': '1 us', 'restart': '5 s'}}
@@ -81,7 +81,7 @@ def test_without_checkpoints_the_model_is_lost(run):
 def test_endless_crashes_reach_the_time_limit(run, workers):
     settings = {
         'stop': {'time': '1 h'},
-        'parallelism': {'data': 4 // workers, 'global_batch_size': 4096},
+        'parallelism': {'data': 4 // workers, 'global_batch_size': 4096 * workers},
         'training': 'all_reduce' if workers > 1 else 'single_worker',
         'cluster.faults': [{'node_failures': {'mtbf': '1 s', 'repair': '3 s'}}],
         'checkpoint': {'every': '1 h', 'save': '1 s'},

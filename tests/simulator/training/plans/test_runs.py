@@ -33,7 +33,7 @@ cluster:
   link: {bandwidth: 200 Gb/s, latency: 2 us}
   device: a100_80gb
 learning: {simulate_as: gpt3_1b}
-parallelism: {tensor: 2, pipeline: 2, global_batch_size: 16}
+parallelism: {tensor: 2, pipeline: 2, global_batch_size: 64}
 training: all_reduce
 """
 SMALL_MODEL = {

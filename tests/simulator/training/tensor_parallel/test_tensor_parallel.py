@@ -334,10 +334,15 @@ def test_the_time_of_a_llama_step_matches_the_closed_form(stand_ins):
     assert found == pytest.approx(computing + talking, rel=0.02)
 
 
-def test_splitting_a_model_given_only_by_size_warns():
+@pytest.mark.parametrize(
+    'kind',
+    [
+        {'tensor_parallel': {}},
+        {'pipeline': {'stages': 4}},
+        {'model_parallel': {'placement': 'hash'}},
+    ],
+    ids=str,
+)
+def test_splitting_a_model_given_only_by_size_is_rejected(kind):
     learning = {'simulate_as': {'parameters': '7G', 'flops': '60 Tflop'}}
-    for kind in ({'tensor_parallel': {}}, {'pipeline': {'stages': 4}}):
-        with collect_warnings() as warnings:
-            assert not messages(scenario(kind=kind, learning=learning))
-        [warning] = warnings
-        assert warning.startswith('`learning.simulate_as` specifies only a model size')
+    assert 'gives only a size' in str(messages(scenario(kind=kind, learning=learning)))
