@@ -53,6 +53,7 @@ course: .kernel
 # Run every case. The course and the bounds checks are not divided, and belong to the first shard.
 test-all: export BOSPHORUS_TEST_CLUSTERS ?= 1000
 test-all: export BOSPHORUS_TEST_STUDIES ?= 160
+test-all: export BOSPHORUS_TEST_DATASETS ?= 125
 test-all: test test-torch test-slow test-combinations test-pairs
 test-all: $(if $(filter-out 1/%,$(part)),,course .bounds)
 

@@ -90,20 +90,24 @@ def check_unseen(file: Path, section: Section, data: Dataset) -> None:
 
 
 def _reject_other_split(file: Path, section: Section, seed: int) -> None:
-    """Reject a checkpoint that was trained on this regression data with the other test split."""
+    """Reject a checkpoint that was trained on this data with another default test split."""
     data = dataset_of(section, seed)
-    if data.task.labels:
+    if data.train.targets.ndim == 1 or data.overlap:  # these are split by class, or in blocks
         return
     try:
         manifest = read_manifest(file.parent)
         split = lookup(scenario_as_run(file.parent), 'learning.regression_split')
     except BosphorusError:  # a checkpoint can be used without its run
         return
-    if split is None:
-        return
-    other = load_dataset(section.data, seed, split)
-    is_same_source = other.sha256 in (manifest.get('data') or {}).values()
-    if is_same_source and other.test_digests != data.test_digests:
+    source, tested = data.sha256, data.test_digests
+    if data.raw or (data.forms and data.task.labels):
+        # A skew may have changed the inputs of arrays, and raw samples have no targets.
+        key = 'inputs' if data.raw else 'targets'
+        tested = tested | {key: lookup(manifest, f'test_data.{key}') or tested[key]}
+    elif split is not None and not data.task.labels:
+        other = load_dataset(section.data, seed, split)
+        source, tested = other.sha256, other.test_digests
+    if source in (manifest.get('data') or {}).values() and tested != data.test_digests:
         raise DataError(
             "The checkpoint was trained on most of this run's test samples, because its run "
             'split the data differently. Train it again, or remove `learning.start`.'

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import sys
+from typing import Any
 
 
 def is_tensor(value: object) -> bool:
@@ -23,6 +24,13 @@ def is_huggingface_dataset(value: object) -> bool:
 def is_huggingface_stream(value: object) -> bool:
     """Return whether *value* is a `datasets.IterableDataset`."""
     return _is_instance(value, 'datasets', 'IterableDataset')
+
+
+def wrapped_datasets(dataset: Any) -> list[Any]:
+    """Return the datasets from which a `Subset` or a `ConcatDataset` takes its samples."""
+    if _is_instance(dataset, 'torch.utils.data', 'Subset'):
+        return [dataset.dataset]
+    return dataset.datasets if _is_instance(dataset, 'torch.utils.data', 'ConcatDataset') else []
 
 
 def _is_instance(value: object, module: str, class_name: str) -> bool:

@@ -10,12 +10,8 @@ from numpy.typing import NDArray
 
 from bosphorus.simulator.learning.data.dataset import Columns, Dataset, HeldOut, Samples, held_out
 from bosphorus.simulator.learning.data.default_split import TEST_EVERY
-from bosphorus.simulator.learning.data.on_demand import (
-    IGNORE_INDEX,
-    SampleSource,
-    ValueForm,
-    as_targets,
-)
+from bosphorus.simulator.learning.data.on_demand import IGNORE_INDEX, SampleSource, as_targets
+from bosphorus.simulator.learning.data.sample_forms import PairForm, ValueForm
 from bosphorus.simulator.learning.data.sequences import sequences
 from bosphorus.simulator.learning.data.window_split import count_overlapping, split_blocks
 from bosphorus.simulator.learning.samples.virtual_arrays import warn_of_growing_memory
@@ -86,7 +82,7 @@ def token_dataset(
         columns = {key: values[kept] for key, values in columns.items()}
     form = ValueForm('tensor', 'int64', shape)
     return sequences(name, task, parts[0], parts[-1], sha256=sha256, columns=columns)._replace(
-        forms=(form, form),
+        forms=PairForm(form, form),
         held_out=HeldOut(has_default_test=has_default_test),
         test_columns=test_columns,
         tests_on_train=len(parts) == 1,

@@ -12,6 +12,7 @@ import numpy as np
 from numpy.typing import NDArray
 
 from bosphorus.simulator.diagnostics.errors import DataError
+from bosphorus.simulator.learning.data.library_types import wrapped_datasets
 from bosphorus.simulator.learning.data.on_demand import SampleSource
 from bosphorus.simulator.learning.samples.virtual_arrays import joined_ranges, spaced_positions
 from bosphorus.simulator.learning.torch_backend.seeding import seeded
@@ -49,12 +50,13 @@ def split_blocks(
     """
     if overlap == UNORDERED:
         raise UnorderedWindowsError(
-            'Cannot hold out samples of tokens that do not continue each other, because shuffled '
-            'or random windows would share tokens with training. Pass a test set from a separate '
-            'text, as `(train, test)` or `test_inputs`, and set neither `validation` nor '
+            'Cannot hold out vectors of integers that do not continue each other, because they may '
+            'be shuffled or random windows of one sequence, which would share tokens with '
+            'training. If no samples overlap, as with vectors of ids or separate texts, pass a '
+            'dataset object with the attribute `disjoint = True`. Otherwise, pass a separate test '
+            'set, as `(train, test)` or `test_inputs`, and set neither `validation` nor '
             '`client_test_fraction`. Or return the windows in order, as in `tokens[i * length : '
-            '(i + 1) * length + 1]`; training shuffles them. If no samples overlap, as with '
-            'separate texts, pass a dataset object with the attribute `disjoint = True`.'
+            '(i + 1) * length + 1]`; training shuffles them.'
         )
     kept: list[range] = []
     held = []
@@ -95,7 +97,7 @@ def count_overlapping(source: SampleSource) -> int:
 
     Only an order can be observed. Without one, a sample does not show whether it overlaps others.
     """
-    if all(getattr(dataset, 'disjoint', False) is True for dataset in source.datasets):
+    if all(map(_is_disjoint, source.datasets)):
         return 0
     ends = {*np.cumsum(source.sizes).tolist()}
     rows = spaced_positions(len(source), _PROBED_PAIRS).tolist()
@@ -109,6 +111,14 @@ def count_overlapping(source: SampleSource) -> int:
     unrelated = [(pairs[first][0], pairs[second][1]) for first, second in pairwise(order)]
     strides = _common_strides(pairs) - _common_strides(unrelated)
     return max(((size - 1) // stride for stride, size in strides), default=UNORDERED)
+
+
+def _is_disjoint(dataset: Any) -> bool:
+    """Return whether a dataset declares that no samples overlap, or consists of ones that do."""
+    if hasattr(dataset, 'disjoint'):
+        return dataset.disjoint is True
+    parts = wrapped_datasets(dataset)
+    return bool(parts) and all(map(_is_disjoint, parts))
 
 
 def _pair_at(source: SampleSource, row: int) -> tuple[NDArray[Any], NDArray[Any]]:

@@ -103,13 +103,16 @@ class Objective:
 
     def arguments(self, outputs: Any, targets: Tensor) -> tuple[Any, Tensor]:
         """Return the outputs and targets in the form that the user's functions were written for."""
-        task, dataset = self._task, self._inputs.data.dataset
+        task, forms = self._task, self._inputs.forms
         if task.ignore_index != NONE:
             targets = targets.masked_fill(targets == NONE, task.ignore_index)
         elif task.has_scalar_targets:
             targets = targets[..., 0]
-        if task.target_shape and dataset is not None and dataset.forms is not None:
-            targets = targets.to(getattr(self._torch, dataset.forms[1].dtype))
+        elif forms and forms.targets.shape and targets.ndim == 1:  # labels are stored as numbers
+            targets = targets[:, None]
+        # Other labels stay int64, which PyTorch's losses require and which holds the same values.
+        if forms and (task.target_shape or forms.targets.dtype == 'bool'):
+            targets = targets.to(getattr(self._torch, forms.targets.dtype))
         return self._widened(outputs if self._takes_raw_outputs else logits_of(outputs)), targets
 
     def predictions(self, outputs: Any) -> Tensor:

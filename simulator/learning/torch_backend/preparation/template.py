@@ -374,6 +374,16 @@ def _first_failure(module: Any, failures: list[tuple[InputFormat, Any, Exception
             f'The inputs had shape {tuple(shape)}. With shape {tuple(other_shape)}, the module '
             f'fails too: {other}'
         )
+    if inputs.has_scalars:
+        first.add_note(
+            'The inputs are scalars, so a batch has the shape (N,), as from a `DataLoader`. For '
+            '(N, 1), return each input with the shape (1,).'
+        )
+    elif inputs.step and inputs.forms and inputs.forms.has_lists and not inputs.step.collate:
+        first.add_note(
+            'A list of numbers in a sample becomes a list with one tensor per position, as in a '
+            '`DataLoader`. For one tensor, return a tensor from `__getitem__`.'
+        )
     _explain_missing_arguments(module, inputs, first)
     return first
 

@@ -127,6 +127,9 @@ class Evaluator:
             self.has_accuracy |= not math.isnan(validation.accuracy())
 
     def _try_forward(self, module: Any) -> None:
+        dataset, forms = self._inputs.data.dataset, self._inputs.forms
+        if (dataset and dataset.raw) or (forms and forms.has_lists):
+            return  # only the step knows how such a batch reaches `forward`
         with suppress(Exception):  # a `LightningModule` needs no `forward`
             inputs = with_accepted_padding(module, replace(self._inputs, step=None))
             outputs = inputs.run(module, inputs.trial())

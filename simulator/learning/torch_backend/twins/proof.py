@@ -73,6 +73,7 @@ def _check_run(template: Template, behavior: Behavior, device: Device) -> None:
     has_one_label = task.labels and not (task.steps or task.target_shape)
     require(has_one_label and task.ignore_index == NONE, 'its targets are not one class per sample')
     require(not (task.tokens or task.dtype), 'its inputs are not floats')
+    require(not template.inputs.has_scalars, 'its inputs are scalars')
     size = sum(layer.parameters + layer.frozen for layer in behavior.layers)
     require(size <= MAX_PARAMETERS, f'it has more than {MAX_PARAMETERS:,} parameters')
 

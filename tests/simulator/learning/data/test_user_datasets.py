@@ -128,6 +128,45 @@ def test_worker_i_gets_dataset_i(form):
             assert np.array_equal(own_tests[k], tests[k].inputs)
 
 
+@pytest.mark.parametrize(
+    'arrange',
+    [
+        lambda trains, _: trains,
+        lambda trains, tests: (trains, tests[0]),
+        lambda trains, tests: (trains, tests),
+        lambda trains, tests: list(zip(trains, tests, strict=True)),
+    ],
+    ids=['list', 'list and test', 'two lists', 'pairs'],
+)
+def test_pairs_of_arrays_in_a_list_are_clients(tmp_path, arrange):
+    trains = [(INPUTS[rows], LABELS[rows]) for rows in (slice(20), slice(20, 80))]
+    tests = [(INPUTS[rows], LABELS[rows]) for rows in (slice(80, 90), slice(90, 100))]
+    datasets = arrange(*([Pairs(*pair) for pair in part] for part in (trains, tests)))
+    two = {'cluster': {'topology': {'star': {'workers': 2, 'servers': 1}}}}
+    assert loss(tmp_path, arrange(trains, tests), **two) == loss(tmp_path, datasets, **two)
+
+
+SAMPLES = list(zip(INPUTS, LABELS, strict=True))
+
+
+@pytest.mark.parametrize(
+    'value',
+    [
+        SAMPLES,
+        SAMPLES[:2],
+        (SAMPLES[:80], SAMPLES[80:]),
+        [SAMPLES[:50], SAMPLES[50:]],
+        ([SAMPLES[:40], SAMPLES[40:80]], [SAMPLES[80:90], SAMPLES[90:]]),
+        [{'x': x, 'label': y} for x, y in SAMPLES],
+        ([(0.5, 1.0)] * 9, [(0.5, 1.0)] * 9),
+        [INPUTS, LABELS],
+    ],
+)
+def test_a_list_of_samples_or_arrays_gets_the_line_to_write(tmp_path, value):
+    with pytest.raises(ScenarioError, match=r'ConcatDataset\(\[samples\]\).*\(inputs, targets\)'):
+        run(tmp_path, value)
+
+
 def test_a_list_must_have_one_dataset_per_worker(tmp_path):
     with pytest.raises(ScenarioError, match=r'2 clients .* but 4 workers .* tuple is \(train'):
         run(tmp_path, [TRAIN, TEST])
