@@ -4,10 +4,18 @@ from __future__ import annotations
 
 from collections.abc import Collection, Sequence
 from itertools import dropwhile
+from typing import NamedTuple
 
 from bosphorus.simulator.learning.models.model import Part
 
 PASSES_PER_GRADIENT = 3.0  # the forward pass, and the gradients of the weights and of the inputs
+
+
+class FixedFlops(NamedTuple):
+    """The FLOPs per batch that do not grow with it, in a forward pass and in a whole gradient."""
+
+    forward: float = 0.0
+    gradient: float = 0.0
 
 
 def passes_to_train(layers: Sequence[Part], trained: Collection[str]) -> float:

@@ -148,8 +148,14 @@ def as_trainable(value: Any) -> Trainable:
     return Trainable(*value) if isinstance(value, tuple) else Trainable(value)
 
 
+def is_function_with_loss(value: Any) -> bool:
+    """Return whether *value* pairs a loss with a function or class that constructs the module."""
+    is_pair = isinstance(value, tuple) and len(value) == 2 and all(map(callable, value))
+    return is_pair and not is_module(value)
+
+
 class ModelFactory:
-    """A model component for a value that passes `is_module`, or a `functools.partial`.
+    """A model component for a module, a `functools.partial`, or a function with a loss.
 
     It is named after the module's class or the function. The run id covers the weights and the
     code, as it does for any object with state.
@@ -159,6 +165,8 @@ class ModelFactory:
         self.value = value
         if isinstance(value, partial):
             parts: list[Any] = [value.func]
+        elif is_function_with_loss(value):
+            parts = [getattr(value[0], 'func', value[0]), value[1]]
         else:
             own = as_trainable(value)
             functions = own.loss, own.step, own.collate, own.predict, *own.metrics.values()
@@ -170,13 +178,17 @@ class ModelFactory:
 
     def __call__(self, task: Task) -> Any:
         """Return the module, or call the function with *task* if it needs an argument."""
-        if not isinstance(self.value, partial):
-            return self.value
-        try:
-            signature(self.value).bind()
-        except TypeError:
-            return self.value(task)
-        return self.value()
+        if is_function_with_loss(self.value):
+            return Trainable(_construct(self.value[0], task), self.value[1])
+        return _construct(self.value, task) if isinstance(self.value, partial) else self.value
+
+
+def _construct(function: Callable[..., Any], task: Task) -> Any:
+    try:
+        signature(function).bind()
+    except TypeError:
+        return function(task)
+    return function()
 
 
 def _send_by_value(instance: ModelFactory) -> tuple[Any, ...]:

@@ -6,10 +6,18 @@ import operator
 from collections.abc import Callable, Collection, Iterator, Sequence
 from contextlib import ExitStack, contextmanager
 from functools import partial
-from typing import Any
+from typing import Any, NamedTuple
 
+from bosphorus.simulator.learning.models.gradient_cost import FixedFlops
 from bosphorus.simulator.learning.torch_backend.flops.counter import FlopCounter
 from bosphorus.simulator.learning.torch_backend.state.modes import start_training
+
+
+class ForwardFlops(NamedTuple):
+    """The FLOPs of each layer, and of the whole pass with what a step computes from the outputs."""
+
+    layers: dict[str, int]
+    total: int
 
 
 def flops_per_sample(
@@ -17,10 +25,10 @@ def flops_per_sample(
     layers: Sequence[str],
     sample: Callable[[int], Any],
     forward: Callable[[Any, Any], Any] = operator.call,
-) -> dict[str, float]:
+) -> tuple[ForwardFlops, int]:
     """Measure the forward-pass FLOPs per sample of each layer of a PyTorch module.
 
-    The result is the cost that one more sample adds to a training pass. Matrix products,
+    Return what one more sample adds to a training pass, and the total without it. Matrix products,
     convolutions and attention count two FLOPs per multiply-add. Each operation is counted once, for
     the innermost of *layers* that runs it. An operation in a container without parameters counts
     for the layer that ran last.
@@ -37,7 +45,8 @@ def flops_per_sample(
     """
     # Batch normalization rejects a single sample.
     two, three = (_count(module, layers, partial(forward, module, sample(size))) for size in (2, 3))
-    return {layer: float(max(0, three[layer] - two[layer])) for layer in layers}
+    added = {layer: max(0, three.layers[layer] - two.layers[layer]) for layer in layers}
+    return ForwardFlops(added, three.total - two.total), two.total
 
 
 def gradient_flops_per_sample(
@@ -56,10 +65,34 @@ def gradient_flops_per_sample(
     return float(max(0, three - two))
 
 
-def _count_gradient(module: Any, run: Callable[[], Any], logits: Callable[[Any], Any]) -> int:
+def fixed_flops(
+    module: Any,
+    batches: tuple[Any, Any],
+    logits: Callable[[Any], Any],
+    forward: Callable[[Any, Any], Any],
+    *,
+    rounds_up: bool,
+) -> FixedFlops:
+    """Measure the work that does not grow with the batch, such as a pass over a whole graph.
+
+    The second of the two *batches* holds the samples of the first one twice. Comparing it with a
+    batch of other samples would take the difference in their sizes for such work. See
+    `FlopCounter` for *rounds_up*.
+    """
+    runs = [partial(forward, module, batch) for batch in batches]
+    once, twice = (_count(module, [''], run).total for run in runs)
+    if 2 * once <= twice:
+        return FixedFlops()
+    single, double = (_count_gradient(module, run, logits, rounds_up=rounds_up) for run in runs)
+    return FixedFlops(float(2 * once - twice), float(max(2 * once - twice, 2 * single - double)))
+
+
+def _count_gradient(
+    module: Any, run: Callable[[], Any], logits: Callable[[Any], Any], *, rounds_up: bool = False
+) -> int:
     import torch
 
-    with _counting(module) as counter, torch.enable_grad():
+    with _counting(module, rounds_up=rounds_up) as counter, torch.enable_grad():
         outputs = logits(run())
         if outputs.requires_grad:
             outputs.sum().backward()
@@ -67,7 +100,7 @@ def _count_gradient(module: Any, run: Callable[[], Any], logits: Callable[[Any],
     return counter.flops
 
 
-def _count(module: Any, layers: Sequence[str], run: Callable[[], Any]) -> dict[str, int]:
+def _count(module: Any, layers: Sequence[str], run: Callable[[], Any]) -> ForwardFlops:
     import torch
 
     with _counting(module) as counter, torch.no_grad(), ExitStack() as stack:
@@ -76,16 +109,16 @@ def _count(module: Any, layers: Sequence[str], run: Callable[[], Any]) -> dict[s
             stack.enter_context(submodule.register_forward_pre_hook(partial(ledger.enter, name)))
             stack.enter_context(submodule.register_forward_hook(ledger.leave))
         run()
-    return ledger.flops
+    return ForwardFlops(ledger.flops, counter.flops)
 
 
 @contextmanager
-def _counting(module: Any) -> Iterator[FlopCounter]:
+def _counting(module: Any, *, rounds_up: bool = False) -> Iterator[FlopCounter]:
     """Yield a FLOP counter for one seeded pass in training mode."""
     import torch
 
     start_training(module)
-    with torch.random.fork_rng(devices=[]), FlopCounter(rounds_up=False) as counter:
+    with torch.random.fork_rng(devices=[]), FlopCounter(rounds_up=rounds_up) as counter:
         torch.default_generator.manual_seed(0)
         yield counter
 

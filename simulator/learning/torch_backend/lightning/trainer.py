@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import dis
 import re
 import sys
 from collections.abc import Callable, Collection, Sequence
@@ -25,6 +26,9 @@ STEP_HOOKS = (
 )
 """The hooks that run where the gradient is applied."""
 
+END_HOOKS = {'on_train_end': (), 'on_fit_end': (), 'teardown': ('fit',)}
+"""The hooks that run once after the training, with their arguments."""
+
 _CALLED = (
     *('configure_callbacks', 'setup', 'configure_model', 'on_fit_start'),
     *('on_train_start', 'on_train_epoch_start', 'on_before_batch_transfer'),
@@ -33,6 +37,7 @@ _CALLED = (
     *('backward', *STEP_HOOKS, 'on_train_batch_end', 'on_train_epoch_end'),
     *('on_validation_start', 'on_validation_epoch_start', 'on_validation_batch_start'),
     *('validation_step', 'on_validation_batch_end', 'on_validation_epoch_end', 'on_validation_end'),
+    *END_HOOKS,
 )
 _REPLACED = (
     *('prepare_data', 'train_dataloader', 'val_dataloader'),
@@ -93,8 +98,8 @@ class Trainer:
     optimizers = property(lambda self: [self._configuration.optimizer])
     lr_scheduler_configs = property(lambda self: self._configuration.schedulers)
     strategy = property(lambda self: SimpleNamespace(_lightning_optimizers=self.optimizers))
-    precision_plugin = property(lambda self: self._import('plugins').Precision())
-    logger = property(lambda self: self._import('loggers.logger').DummyLogger())
+    precision_plugin = property(lambda self: self.import_module('plugins').Precision())
+    logger = property(lambda self: self.import_module('loggers.logger').DummyLogger())
     loggers = property(lambda self: [self.logger])
 
     @property
@@ -108,7 +113,8 @@ class Trainer:
         self.has_read_length = True
         return self.total_steps
 
-    def _import(self, name: str) -> Any:
+    def import_module(self, name: str) -> Any:
+        """Import a part of `lightning` or `pytorch_lightning`, whichever the module uses."""
         package = _base_of(self.lightning_module).__module__.partition('.core')[0]
         return import_module(f'{package}.{name}')
 
@@ -266,7 +272,19 @@ def overridden_hooks(value: Any) -> set[str]:
         for name in declared.union(_CALLED)
         if hasattr(base, name) and not re.search('^_|test|predict|state_dict', name)
         if getattr(getattr(value, name), '__func__', None) is not getattr(base, name)
+        # An empty hook still has an effect if it replaces one that does something.
+        if not (_is_empty(getattr(value, name)) and _is_empty(getattr(base, name)))
     }
+
+
+def _is_empty(hook: Any) -> bool:
+    """Return whether the body of a function is only `pass`, `...`, `return` or a docstring."""
+    code = getattr(hook, '__code__', None)
+    return code is not None and all(
+        step.opname in ('RESUME', 'NOP', 'RETURN_VALUE')
+        or (step.opname in ('LOAD_CONST', 'RETURN_CONST') and step.argval is None)
+        for step in dis.get_instructions(code)
+    )
 
 
 def check_hooks(module: Any) -> None:
@@ -274,7 +292,14 @@ def check_hooks(module: Any) -> None:
     replaced = {*_REPLACED}
     if trainer := trainer_of(module):
         skipped = trainer.hooks.difference(_CALLED)
-        skipped |= {type(item).__name__ for item in filter(_needs_real_trainer, _callbacks(module))}
+        for callback in filter(_needs_real_trainer, _callbacks(module)):
+            if type(callback) is trainer.import_module('callbacks').ModelCheckpoint:
+                warn_about_hook(
+                    '`ModelCheckpoint` writes nothing, because the run stores its model itself. To '
+                    'store the best one, set `learning.validation: {fraction: 0.1, keep: best}`.'
+                )
+            else:
+                skipped.add(type(callback).__name__)
         advice = 'Remove that code, or move it to a hook of the training or validation loop.'
     else:
         skipped = overridden_hooks(module)

@@ -19,6 +19,7 @@ from bosphorus.simulator.learning.arrays import Floats
 from bosphorus.simulator.learning.optimizers.optimizer import NEXT_STEP, Position
 from bosphorus.simulator.learning.torch_backend.device import Device, Tensor
 from bosphorus.simulator.learning.torch_backend.lightning.trainer import trainer_of
+from bosphorus.simulator.learning.torch_backend.opacus import reject_opacus
 from bosphorus.simulator.learning.torch_backend.optimizers.joint import (
     JointOptimizer,
     has_eval,
@@ -129,6 +130,7 @@ def configure(make: Make, module: Any) -> Configuration:
     """
     try:
         configuration = Configuration(make(module))
+        reject_opacus(configuration.optimizer)
         if has_eval(configuration.optimizer):
             configuration.optimizer.train()
     except BosphorusError:

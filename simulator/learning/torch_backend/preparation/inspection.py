@@ -7,14 +7,17 @@ from contextlib import suppress
 from functools import partial
 from typing import Any, NamedTuple
 
+import numpy as np
+
 from bosphorus.simulator.host.torch_internals import intercept_operators, storage_id, tree_leaves
 from bosphorus.simulator.learning.data.dataset import Samples
-from bosphorus.simulator.learning.models.gradient_cost import PASSES_PER_GRADIENT
+from bosphorus.simulator.learning.models.gradient_cost import PASSES_PER_GRADIENT, FixedFlops
 from bosphorus.simulator.learning.models.model import Array, Part
 from bosphorus.simulator.learning.samples.padding import row_lengths
 from bosphorus.simulator.learning.torch_backend.device import Tensor
 from bosphorus.simulator.learning.torch_backend.flops.counter import FlopCounter
 from bosphorus.simulator.learning.torch_backend.flops.layers import (
+    fixed_flops,
     flops_per_sample,
     gradient_flops_per_sample,
 )
@@ -65,6 +68,8 @@ class Behavior(NamedTuple):
         Whether batch normalization rejects a batch of one sample.
     gradient_passes : float
         The cost of a gradient in forward passes.
+    fixed_flops : FixedFlops
+        The work that the FLOPs per sample of the layers leave out.
     activation_bytes : float
         The bytes per sample that autograd saves for the backward pass.
     unused : frozenset of int
@@ -92,6 +97,7 @@ class Behavior(NamedTuple):
     has_hidden_state: bool
     needs_two_samples: bool
     gradient_passes: float
+    fixed_flops: FixedFlops
     activation_bytes: float
     unused: frozenset[int]
     writes_weights: bool
@@ -132,11 +138,18 @@ def _inspect(template: Template, objective: Objective) -> Behavior:
         snapshot.restore()
         statistics = _changing_buffers(module, template, extra)
         measure = _FlopPasses(inputs, extra)
-        layers = tuple(_describe_layers(module, measure, uses, root))
+        owners = [*dict.fromkeys(owner_of(name) for name, _ in module.named_parameters())]
+        added, smaller = flops_per_sample(module, owners, measure.sample, measure.run)
+        per_sample = {owner: count / measure.samples for owner, count in added.layers.items()}
+        layers = tuple(_describe_layers(module, per_sample, uses, root))
         passes, flops = PASSES_PER_GRADIENT, sum(layer.flops for layer in layers)
         if flops and parameters_of(module, trainable=False):
             measured = gradient_flops_per_sample(module, measure.sample, _output_sum, measure.run)
             passes = min(measured / measure.samples / flops, passes)
+        fixed = FixedFlops()
+        # Most modules cost the same for every sample and nothing else, and need no further pass.
+        if extra and smaller * extra != added.total * inputs.size:
+            fixed = _fixed_flops(module, inputs)
         with FlopCounter(rounds_up=False) as counter:
             loss = objective.of(module, samples)
         outside = _outside_parameters(module, loss, snapshot)
@@ -152,6 +165,7 @@ def _inspect(template: Template, objective: Objective) -> Behavior:
             has_hidden_state,
             _needs_two_samples(module, partial(inputs.run, module, first)),
             passes,
+            fixed,
             _activation_bytes(module, run) / inputs.size,
             unused,
             bool(written),
@@ -161,6 +175,18 @@ def _inspect(template: Template, objective: Objective) -> Behavior:
             inputs.simulated_length,
             _has_varying_length(inputs),
         )
+
+
+def _fixed_flops(module: Any, inputs: InputFormat) -> FixedFlops:
+    samples = inputs.trial()
+    doubled = Samples(*(np.concatenate([part, part]) for part in samples))
+    rounds_up = not parameters_of(module, trainable=False)
+    try:
+        return fixed_flops(module, (samples, doubled), _output_sum, inputs.run, rounds_up=rounds_up)
+    except Exception:  # noqa: BLE001 - the user's code may limit the size of a batch
+        half = Samples(*(part[: inputs.size // 2] for part in samples))
+        doubled = Samples(*(np.concatenate([part, part]) for part in half))
+        return fixed_flops(module, (half, doubled), _output_sum, inputs.run, rounds_up=rounds_up)
 
 
 def _has_varying_length(inputs: InputFormat) -> bool:
@@ -304,7 +330,7 @@ def _batches_tracked(layer: Any) -> int:
 
 
 def _describe_layers(
-    module: Any, measure: _FlopPasses, uses: list[list[str]], root: str
+    module: Any, flops: dict[str, float], uses: list[list[str]], root: str
 ) -> Iterator[Part]:
     layers: dict[str, dict[str, Array]] = {
         owner_of(name): {} for name, _ in module.named_parameters()
@@ -314,8 +340,6 @@ def _describe_layers(
     frozen = dict.fromkeys(layers, 0)
     for name, parameter in parameters_of(module, trainable=False).items():
         frozen[owner_of(name)] += parameter.numel()
-    added = flops_per_sample(module, list(layers), measure.sample, measure.run)
-    flops = {owner: count / measure.samples for owner, count in added.items()}
     parts, start = {}, 0
     for owner, arrays in layers.items():
         stop = max((array.place.stop for array in arrays.values()), default=start)

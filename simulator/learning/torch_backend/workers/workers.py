@@ -47,7 +47,11 @@ from bosphorus.simulator.learning.torch_backend.functions.passes import (
 )
 from bosphorus.simulator.learning.torch_backend.gpu_tasks import GpuTasks
 from bosphorus.simulator.learning.torch_backend.inputs import InputFormat, Step
-from bosphorus.simulator.learning.torch_backend.lightning.trainer import STEP_HOOKS, trainer_of
+from bosphorus.simulator.learning.torch_backend.lightning.trainer import (
+    END_HOOKS,
+    STEP_HOOKS,
+    trainer_of,
+)
 from bosphorus.simulator.learning.torch_backend.optimizers.session import Target, TorchState
 from bosphorus.simulator.learning.torch_backend.optimizers.update import TorchUpdate
 from bosphorus.simulator.learning.torch_backend.placement import computing_on, move_module
@@ -130,7 +134,7 @@ class Workers:
         self._trainer = trainer_of(module)
         hooks = self._trainer.hooks if self._trainer else set()
         self.step_hooks = sorted(hooks.intersection(STEP_HOOKS))
-        has_hooks = bool(hooks - {'training_step', 'validation_step'})
+        has_hooks = bool(hooks - {'training_step', 'validation_step', *END_HOOKS})
         self._loop.seeds_steps = has_hooks or not (self.concurrent or self._is_fixed)
         self._has_own_copies = template.is_copyable and fits_budget(module, target)
         self._updates: Sequence[TorchUpdate] = ()
@@ -332,7 +336,9 @@ class Workers:
 
     def _inputs_of(self, step: Any) -> InputFormat:
         inputs = self._template.inputs
-        return replace(inputs, step=Step(step, inputs.step.collate if inputs.step else None))
+        if inputs.step is None:  # *step* passes the inputs on to the module
+            return replace(inputs, step=Step(step, None), stacks_lists=True)
+        return replace(inputs, step=Step(step, inputs.step.collate))
 
     def _arguments(
         self, stack: ExitStack, function: UserFunction, state: ModuleState | None

@@ -11,6 +11,7 @@ import numpy as np
 from bosphorus.simulator.diagnostics.errors import AlgorithmError
 from bosphorus.simulator.keys.schema import Scenario
 from bosphorus.simulator.learning.arrays import Integers
+from bosphorus.simulator.learning.torch_backend.detection import is_torch_model
 from bosphorus.simulator.registry import CollectiveProperties
 from bosphorus.simulator.signatures import Choice
 from bosphorus.simulator.training import RunInfo
@@ -102,6 +103,8 @@ def compute_seconds(scenario: Scenario, info: RunInfo) -> float:
     steps = training.properties.steps_per_round(**training.options) or 1
     samples = (info.batch or 1) * info.passes_per_step * steps
     flops = 3 * info.model.forward_flops * info.scale.flops * samples
+    if is_torch_model(info.model) and info.scale.large is None:
+        flops += info.model.fixed_flops.gradient * info.passes_per_step * steps
     if training.properties.splits_model:
         flops *= training.properties.shards(info.workers, **training.options) / info.workers
     if scenario.cluster.worker_per_node and info.graph is not None:  # it has the pooled speed

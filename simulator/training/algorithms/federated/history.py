@@ -14,6 +14,7 @@ from bosphorus.simulator.learning.arrays import Floats, Integers, freeze_array
 from bosphorus.simulator.training.algorithms.federated.options import ClientOptions
 from bosphorus.simulator.training.lazy.vectors import Contribution, pending_results
 from bosphorus.simulator.training.runtime import Message, Node, Vector
+from bosphorus.simulator.training.runtime.compute.costs import fixed_flops
 from bosphorus.simulator.training.runtime.node import experiment_of
 
 
@@ -96,7 +97,8 @@ class ClientHistory:
         experiment = experiment_of(node)
         devices = np.array(experiment.workers)[self._part]
         batch_sizes = np.maximum(1, node.batch_sizes)
-        flops_per_sample = (np.array(experiment.gradient_flops) / batch_sizes)[self._part]
+        fixed = [fixed_flops(experiment, device).gradient for device in experiment.workers]
+        flops_per_sample = (np.add(experiment.gradient_flops, fixed) / batch_sizes)[self._part]
         seconds = self.task_samples * flops_per_sample / experiment.cluster.devices.speed[devices]
         size = experiment.wire_bytes(experiment.parameters)
         server = np.full_like(devices, node.device)

@@ -45,8 +45,8 @@ class FunctionCosts:
     def standard_step(self) -> StandardStep:
         """The count of the standard step, which is checked against the FLOPs charged for it."""
         step = observe(self._journal, self._model.workers.count_standard_step)
-        charged = self._charged_per_sample
-        if abs(step.per_sample - charged) > TOLERANCE * charged:
+        charged, fixed = self._charged_per_sample, self._model.fixed_flops.gradient
+        if abs(step.per_sample - charged) > TOLERANCE * (charged + fixed):
             warn(
                 f"model: The algorithm's functions are timed by counting FLOPs, but that count "
                 f'gives {step.per_sample:,.0f} per sample for the standard step, which is charged '

@@ -198,7 +198,7 @@ class NodeModules(Monitor):
         return None if vector is None else vector.value
 
     def finish(self) -> None:
-        """Check the invariants of the whole run."""
+        """Check the invariants of the whole run, and call the module's last hooks."""
         self._model.workers.finish(self._board.rounds)
         self.recounts.finish(lambda: self._scored and self._scored.value, self._board.rounds)
         hooks = self._model.workers.step_hooks
@@ -207,3 +207,6 @@ class NodeModules(Monitor):
                 f'torch: The run cannot call {", ".join(f"`{name}`" for name in hooks)}, because '
                 'no node applies a whole gradient. Set `shards: 1`, or take local steps.'
             )
+        held, learning = self._board.held, self._board.learning
+        if self._model.has_end_hooks and held is not None and learning is not None:
+            self._model.end_training(held.value, learning.statistics())

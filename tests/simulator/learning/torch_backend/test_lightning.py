@@ -1,5 +1,6 @@
 """A `LightningModule` trains as under Lightning's own `Trainer`, or the run says what it lacks."""
 
+import logging
 import signal
 import warnings
 
@@ -236,6 +237,8 @@ USES = {
     'differs from the accuracy': {
         'validation_step': lambda self, batch, _: self.log('val_acc', self(batch[0]).std())
     },
+    '`on_fit_end` changes `layer.bias`': {'on_fit_end': lambda self: self.layer.bias.data.zero_()},
+    '`teardown` failed after the training': {'teardown': lambda self, _: self.trainer.datamodule},
     'replace `train_dataloader`': {'train_dataloader': lambda self: DataLoader(TRAIN)},
 }
 
@@ -264,7 +267,10 @@ IGNORED = {  # the methods of a module, and the error
     'validation': ({'validation_step': misspelled}, 'validation loop fails.*class_weight'),
     'trainer': ({'on_train_start': lambda self: self.trainer.datamodule}, 'only the progress'),
     'gather': ({'on_before_backward': lambda self, loss: self.all_gather(loss)}, 'all_gather'),
-    'end': ({'on_train_end': lambda self: None}, 'cannot call `on_train_end`'),
+    'mode': (
+        {'on_validation_model_eval': lambda _: None},
+        'cannot call `on_validation_model_eval`',
+    ),
     'skip': ({'on_train_batch_start': lambda *_: -1}, 'cannot end the training'),
     'lost': ({'on_validation_epoch_end': lambda self: setattr(self, 'factor', 2)}, 'would be lost'),
     'zero': ({'optimizer_zero_grad': lambda *_: None}, 'keeps gradients'),
@@ -277,6 +283,45 @@ def test_code_that_fails_or_would_be_ignored_stops_the_run(run, modules, name):
     methods, expected = IGNORED[name]
     with pytest.raises(bosphorus.BosphorusError, match=f'(?s){expected}'):
         run(type('Custom', (modules.Classifier,), methods)(), rounds=2)
+
+
+def test_the_last_hooks_run_once_on_the_trained_weights(run, modules, samples, caplog):
+    log = logging.getLogger('hooks')  # the run would undo changes to a list
+    caplog.set_level(logging.INFO, 'hooks')
+
+    class Ending(modules.Classifier):
+        def on_train_end(self):
+            log.info('on_train_end %d %.4f', self.global_step, self.layer.bias[0].item())
+
+        def on_fit_end(self):
+            log.info('on_fit_end %s', self.training)
+
+        def teardown(self, stage):
+            if stage == 'fit':
+                log.info('teardown')
+
+        def prepare_data(self):
+            """An empty hook needs no warning."""
+
+    module = Ending()
+    results = run(module)
+    fit(module, samples)
+    calls = [record.message for record in caplog.records if record.name == 'hooks']
+    assert (len(calls), calls[:3]) == (6, calls[3:])
+    assert_trained_like(results, module)
+
+
+def test_a_model_checkpoint_gets_one_warning_and_other_callbacks_an_error(run, modules):
+    from lightning.pytorch import callbacks
+
+    def having(callback):
+        return type('Custom', (modules.Classifier,), {'configure_callbacks': lambda _: callback})()
+
+    with pytest.warns(bosphorus.BosphorusWarning, match='writes nothing.*keep: best') as caught:
+        run(having(callbacks.ModelCheckpoint()), rounds=2)
+    assert sum('ModelCheckpoint' in str(warning.message) for warning in caught) == 1
+    with pytest.raises(bosphorus.BosphorusError, match='cannot call `EarlyStopping`'):
+        run(having(callbacks.EarlyStopping('val_loss')), rounds=2)
 
 
 def test_a_single_worker_and_the_validation_may_gather(run, modules, samples):
