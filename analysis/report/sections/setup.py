@@ -13,6 +13,7 @@ from bosphorus.analysis.wording.text import count, format_range, join_items
 from bosphorus.simulator.results.assumed import describe_assumed
 
 _MAX_NAMES: Final = 3
+_MAX_COLUMNS: Final = 30  # about three lines above the title
 _DESCRIPTIONS: Final = {'digits': '8×8 digits'}  # otherwise it would be taken for MNIST
 
 
@@ -33,6 +34,7 @@ def describe_setup(study: Study) -> str:
         graph and f'default graph: {graph}',
         describe_assumed(run.assumed for run in runs),
         _count_range([len({run.seed for run in group.runs}) for group in study.groups], 'seeds'),
+        _input_columns(trained),
     ]
     return ' · '.join(filter(None, parts))
 
@@ -45,6 +47,15 @@ def _component(choice: Any) -> str:
     if not isinstance(source, str):
         return _DESCRIPTIONS.get(name, name) or ''
     return PureWindowsPath(source).name  # it splits at both kinds of slash
+
+
+def _input_columns(runs: Sequence[Run]) -> str:
+    """List the columns of a table that any of the models learns from."""
+    names = [*dict.fromkeys(name for run in runs for name in run.manifest.get('input_columns', ()))]
+    if len(names) > _MAX_COLUMNS:
+        others = f'{len(names) - _MAX_COLUMNS + 1:,} others that bosphorus check lists'
+        names[_MAX_COLUMNS - 1 :] = [others]
+    return f'input columns: {join_items(names)}' if names else ''
 
 
 def _default_graph(run: Run) -> str:

@@ -100,8 +100,9 @@ def csv(
         Columns to treat as categorical even if they look numeric. In other columns, text or an
         infinite value among numbers is an error.
     keep_ids : bool
-        Train on columns that may be ids, such as ``customer_id`` or increasing integers. By default
-        they must be in `drop` or `categories`, because an id can reveal the target.
+        Train on columns that look like ids, such as ``customer_id`` or increasing integers. By
+        default they must be in `drop` or `categories`, because an id can reveal the target. Other
+        ids pass unnoticed, so read the input columns that `check` lists.
     missing : str
         How to handle cells that are empty, ``?``, ``NA``, ``NaN`` or ``null``: ``refuse`` the
         file, ``drop`` the row, or fill in the column's ``mean`` (in a text column, a separate
@@ -173,7 +174,8 @@ def csv(
     if with_comma := [part.name for part in tables if part.decimal == ',']:
         where = f' in {preview(with_comma)}' if len(with_comma) < len(tables) else ''
         notes.append(f'The decimal separator is a comma{where}.')
-    return data._replace(sha256=_digest(files), notes=(*notes, *warnings))
+    inputs = tuple(column.name for column in features)
+    return data._replace(sha256=_digest(files), notes=(*notes, *warnings), input_columns=inputs)
 
 
 def _numeric_dataset(
