@@ -1,5 +1,6 @@
-"""A failed link is avoided after 150 ms if switches offer another route of equal cost."""
+"""A failed link is avoided after 150 ms if switches offer another route."""
 
+import networkx as nx
 import numpy as np
 import pytest
 from matplotlib.figure import Figure
@@ -8,6 +9,7 @@ import bosphorus
 from bosphorus.analysis.metrics.tasks import Tasks
 from bosphorus.analysis.player.animation import _Stage
 from bosphorus.analysis.player.scene import scene
+from bosphorus.simulator.cluster.networking.search import RouteSearch
 
 pytestmark = pytest.mark.slow
 
@@ -145,6 +147,95 @@ def test_cables_of_different_lengths_change_no_route(run, topology):
     assert routes({'uniform': {'low': '4.99 us', 'high': '5.01 us'}}).equals(routes('5 us'))
 
 
-def test_directly_wired_hosts_wait_for_the_repair(run):
+@pytest.mark.filterwarnings('ignore::bosphorus.BosphorusWarning')
+def test_directly_wired_hosts_wait_for_the_repair_and_the_run_warns(run):
     fault = {'links': '1-2', 'at': '0 s', 'until': '60 s'}
-    assert seconds(run(fault, topology={'ring': {'workers': 4}})) > 60
+    failed = run(fault, topology={'ring': {'workers': 4}})
+    assert seconds(failed) > 60
+    [warning] = failed.summary['warnings']
+    assert 'the failed link 1-2, although the route 0>3>2 was up' in warning
+
+
+def test_a_host_that_is_cut_off_has_no_unused_route(run):
+    failed = run({'links': '2-*', 'at': '0 s', 'until': '60 s'}, topology={'ring': {'workers': 4}})
+    assert seconds(failed) > 60
+    assert not failed.summary.get('warnings')
+
+
+def test_a_stall_names_the_route_that_is_up(run):
+    with pytest.raises(bosphorus.BosphorusError, match='the route 0>3>2 was up'):
+        run({'links': '1-2', 'at': '0 s'}, topology={'ring': {'workers': 4}})
+
+
+def cluster_of(folder, graph, hosts):
+    """Return the keys of a cluster for a *graph* whose latencies are in microseconds."""
+    saved = nx.empty_graph(len(graph))  # a file numbers its switches in order
+    saved.add_edges_from(
+        (a, b, {'latency': f'{us} us'}) for a, b, us in graph.edges(data='latency')
+    )
+    nx.write_graphml(saved, folder / 'net.graphml')
+    file = {'path': str(folder / 'net.graphml'), 'switches': [*range(hosts, len(graph))]}
+    return {'topology': {'file': file}, 'link': {'bandwidth': '1 MB/s'}}
+
+
+@pytest.mark.parametrize('sharing', ['fair', 'fifo', 'none'])
+def test_a_detour_may_have_more_hops_and_latency(run, tmp_path, sharing):
+    graph = nx.Graph()
+    nx.add_path(graph, [0, 2, 1], latency=1000)
+    nx.add_path(graph, [0, 3, 4, 5, 6, 1], latency=2000)
+    cluster = cluster_of(tmp_path, graph, hosts=2)
+    failed = run({'links': '0-2', 'at': '0 s', 'until': '9 s'}, sharing=sharing, **cluster)
+    assert seconds(failed) == pytest.approx(0.2 + 5 * 0.002 + 1)  # the retry, the latency and 1 MB
+    message = Tasks(failed, 0, 10**12).last_on(1, 10**12)
+    assert message.flowing - message.sent == 5 * 2_000_000
+
+
+@pytest.mark.filterwarnings('ignore::bosphorus.BosphorusWarning')
+@pytest.mark.parametrize('seed', range(4))
+def test_each_route_is_the_shortest_one_through_switches_that_is_up(run, tmp_path, seed):
+    rng, hosts = np.random.default_rng(seed), 5
+    graph = nx.relabel_nodes(nx.circulant_graph(6, [1, 2]), lambda node: node + hosts)
+    for host in range(hosts):
+        graph.add_edges_from((host, k) for k in rng.choice(6, 1 + host % 3, replace=False) + hosts)
+    for a, b in graph.edges:  # no shortest route passes through a host while all links are up
+        graph.edges[a, b]['latency'] = int(rng.integers(1, 1000)) + 2000 * (min(a, b) < hosts)
+    edges = [*graph.edges]
+    outages = [(edges[k], *sorted(rng.choice(12, 2, replace=False))) for k in rng.choice(20, 25)]
+    faults = [
+        {'links': f'{a}-{b}', 'at': f'{at} s', 'until': f'{until} s'}
+        for (a, b), at, until in outages
+    ]
+    collective = {'algorithm': 'direct', 'repeat': 12}
+    failed = run(*faults, collective=collective, **cluster_of(tmp_path, graph, hosts))
+    assert seconds(failed) > 12
+    hops = [failed.table('routes').assign(time_ns=-1), failed.table('reroutes')]
+    latency = failed.table('links').set_index('link')['latency_ns'] / 1000
+    for time in range(12):
+        up = nx.restricted_view(graph, [], [edge for edge, a, b in outages if a <= time < b])
+        for (source, target), original in hops[0].groupby(['source', 'target']):
+            usable = up.subgraph([source, target, *range(hosts, len(graph))])
+            moves = hops[1].query(f'source == {source} and target == {target}')
+            moves = moves[moves['time_ns'] < (time + 0.5) * 1e9]
+            route = moves[moves['time_ns'] == moves['time_ns'].max()] if len(moves) else original
+            if nx.has_path(usable, source, target):
+                shortest = nx.shortest_path_length(usable, source, target, 'latency')
+                assert latency[route['link']].sum() == shortest
+
+
+def test_a_change_of_a_link_searches_only_the_routes_of_its_host(run, tmp_path, monkeypatch):
+    def searches(hosts):
+        graph = nx.complete_bipartite_graph(hosts, 2)
+        nx.set_edge_attributes(graph, {edge: edge[1] for edge in graph.edges}, 'latency')
+        faults = [
+            {'links': f'{host}-{hosts}', 'at': f'{host / 10} s', 'until': f'{5 + host / 10} s'}
+            for host in range(1, hosts)
+        ]
+        counts.clear()
+        run(*faults, collective={'repeat': 9}, **cluster_of(tmp_path, graph, hosts))
+        return sum(counts)
+
+    counts, find = [], RouteSearch.find
+    monkeypatch.setattr(
+        RouteSearch, 'find', lambda self, *ends: counts.append(len(ends[0])) or find(self, *ends)
+    )
+    assert searches(hosts=20) == 19

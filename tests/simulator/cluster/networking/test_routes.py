@@ -100,7 +100,7 @@ def test_route_search_cost_is_independent_of_the_cluster_size(topology):
         graph = TOPOLOGIES[topology](workers=workers)
         table = RouteTable(Network.of(graph, hosts=workers, bandwidth=1.0, latency=5e-5))
         table.of(0, workers - 1)
-        return table._searches['work'].sum()
+        return table._search.links_followed
 
     assert 0 < links_followed(4096) == links_followed(1024)
 
