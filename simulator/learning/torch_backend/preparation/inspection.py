@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable, Iterator
+from collections.abc import Callable
 from contextlib import suppress
 from functools import partial
 from typing import Any, NamedTuple
@@ -138,18 +138,13 @@ def _inspect(template: Template, objective: Objective) -> Behavior:
         snapshot.restore()
         statistics = _changing_buffers(module, template, extra)
         measure = _FlopPasses(inputs, extra)
-        owners = [*dict.fromkeys(owner_of(name) for name, _ in module.named_parameters())]
-        added, smaller = flops_per_sample(module, owners, measure.sample, measure.run)
-        per_sample = {owner: count / measure.samples for owner, count in added.layers.items()}
-        layers = tuple(_describe_layers(module, per_sample, uses, root))
+        layers, is_proportional = _describe_layers(module, measure, uses, root)
         passes, flops = PASSES_PER_GRADIENT, sum(layer.flops for layer in layers)
         if flops and parameters_of(module, trainable=False):
             measured = gradient_flops_per_sample(module, measure.sample, _output_sum, measure.run)
             passes = min(measured / measure.samples / flops, passes)
-        fixed = FixedFlops()
         # Most modules cost the same for every sample and nothing else, and need no further pass.
-        if extra and smaller * extra != added.total * inputs.size:
-            fixed = _fixed_flops(module, inputs)
+        fixed = FixedFlops() if is_proportional else _fixed_flops(module, inputs)
         with FlopCounter(rounds_up=False) as counter:
             loss = objective.of(module, samples)
         outside = _outside_parameters(module, loss, snapshot)
@@ -330,8 +325,9 @@ def _batches_tracked(layer: Any) -> int:
 
 
 def _describe_layers(
-    module: Any, flops: dict[str, float], uses: list[list[str]], root: str
-) -> Iterator[Part]:
+    module: Any, measure: _FlopPasses, uses: list[list[str]], root: str
+) -> tuple[tuple[Part, ...], bool]:
+    """Return the layers, and whether the FLOPs of a pass are proportional to its samples."""
     layers: dict[str, dict[str, Array]] = {
         owner_of(name): {} for name, _ in module.named_parameters()
     }
@@ -340,6 +336,9 @@ def _describe_layers(
     frozen = dict.fromkeys(layers, 0)
     for name, parameter in parameters_of(module, trainable=False).items():
         frozen[owner_of(name)] += parameter.numel()
+    added, smaller = flops_per_sample(module, list(layers), measure.sample, measure.run)
+    flops = {owner: count / measure.samples for owner, count in added.layers.items()}
+    is_proportional = smaller * measure.extra == added.total * measure.inputs.size
     parts, start = {}, 0
     for owner, arrays in layers.items():
         stop = max((array.place.stop for array in arrays.values()), default=start)
@@ -348,7 +347,8 @@ def _describe_layers(
         start = stop
     executed = dict.fromkeys(owner_of(name) for names in uses for name in names)
     first = [owner for owner in layers if owner not in executed or not owner]
-    return (parts[owner] for owner in dict.fromkeys([*first, *executed]))
+    ordered = tuple(parts[owner] for owner in dict.fromkeys([*first, *executed]))
+    return ordered, is_proportional or not measure.extra
 
 
 def _trial_backward(module: Any, loss: Tensor) -> tuple[bool, frozenset[int]]:
