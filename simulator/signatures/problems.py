@@ -17,7 +17,6 @@ from bosphorus.simulator.diagnostics.messages import (
 )
 from bosphorus.simulator.diagnostics.notices import plural
 from bosphorus.simulator.signatures.hints import closest, question, valid
-from bosphorus.simulator.signatures.removed import removal_message
 from bosphorus.simulator.signatures.shape import Shape
 
 if TYPE_CHECKING:
@@ -115,7 +114,7 @@ def _place(loc: Place, shape: Shape) -> tuple[Place, Shape]:
 def _message(detail: ErrorDetails, place: Place, parent: Shape) -> tuple[str, bool]:
     kind, context = detail['type'], detail.get('ctx', {})
     if kind == 'extra_forbidden':
-        return removal_message(place) or _unknown(place[-1], parent), True
+        return _unknown(place[-1], parent), True
     if kind == 'missing':
         return missing_key(_example_component(place[-1], parent)), True
     if kind in ('unknown_name', 'contradiction'):

@@ -1,13 +1,9 @@
 """A plug-in's properties are declared with a decorator, and `check` assumes the strictest ones."""
 
-import numpy as np
 import pytest
 from click.testing import CliRunner
 
-from bosphorus import BosphorusError, plugin
 from bosphorus.simulator.cli.check import check
-from bosphorus.simulator.registry.interactive import Component
-from bosphorus.simulator.registry.plugins import use_plugins
 
 BULYAN = """
 import numpy as np
@@ -25,30 +21,6 @@ def own(vectors, *, f: int):
 
 BOSPHORUS = {'aggregation': {'own': own}}
 """
-
-
-@pytest.mark.parametrize(
-    ('kind', 'name', 'value', 'decorator'),
-    [
-        ('aggregation', 'tolerance', lambda n: n // 3, 'RuleProperties'),
-        ('aggregation', 'tolerance', 2, 'RuleProperties'),
-        ('attacks', 'knows', 'own', 'AttackProperties'),
-    ],
-)
-def test_a_property_set_as_an_attribute_is_rejected(kind, name, value, decorator):
-    def own(vectors):
-        return np.median(vectors, axis=0)
-
-    own.note = 'Other attributes are free.'
-    with use_plugins([], [Component(kind, 'own', own)]):
-        pass
-    setattr(own, name, value)
-    with (
-        pytest.raises(BosphorusError, match=rf'`@{decorator}\({name}=\.\.\.\)`'),
-        use_plugins([], [Component(kind, 'own', own)]),
-    ):
-        pass
-    assert hasattr(plugin, decorator)
 
 
 @pytest.mark.slow

@@ -1,4 +1,4 @@
-"""An option that no longer exists is rejected by name, with the remedy."""
+"""An option that no longer exists is rejected by name."""
 
 import pytest
 
@@ -27,7 +27,7 @@ training: all_reduce
     ],
 )
 def test_a_removed_option_is_rejected_by_name(option, override):
-    with pytest.raises(ScenarioError, match=rf'`{option}` was removed in 0\.15\.0.*Remove the key'):
+    with pytest.raises(ScenarioError, match=rf'{option}: Unknown key'):
         load_text(SCENARIO, sets=[override])
 
 
@@ -35,8 +35,3 @@ def test_a_profile_that_an_earlier_release_calibrated_is_still_read(tmp_path):
     file = tmp_path / 'profile.yaml'
     file.write_text('name: H100\nlow_precision_activations: 0.5\nexpert_activations: 0.25\n')
     assert read_profile(str(file)).expert_activations == 0.25
-
-
-def test_the_same_key_of_another_component_is_only_unknown():
-    with pytest.raises(ScenarioError, match='Unknown key'):
-        load_text(SCENARIO, sets=['training.all_reduce.normalize=scale'])

@@ -174,8 +174,8 @@ def test_settings_of_tcp_are_rejected_without_it(setting):
         ('message_loss: 1%', 'Move it to cluster.link.message_loss.'),
         ('link: {message_loss: 2}', 'cluster.link.message_loss: Expected'),
         ('overrides: {links: {0-2: {message_loss: 2}}}', '0-2.message_loss: Expected'),
-        ('link: {loss: 1%}', 'cluster.link.loss: `loss` is ambiguous. Write `message_loss`'),
-        ('overrides: {links: {0-2: {loss: 1%}}}', '0-2.loss: `loss` is ambiguous.'),
+        ('link: {loss: 1%}', 'cluster.link.loss: Unknown key. Related: `message_loss`'),
+        ('overrides: {links: {0-2: {loss: 1%}}}', '0-2.loss: Unknown key.'),
     ],
 )
 def test_errors_offer_the_name_message_loss(setting, expected):
