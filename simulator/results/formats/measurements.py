@@ -54,7 +54,8 @@ def why_absent(name: str, manifest: Mapping[str, Any]) -> str:
     >>> why_absent('launches', {'format': 10})
     'runs from before version 0.14.0 lack it, so run the scenario again'
     """
-    first = ADDED.get(name)
+    # A migration lists under `incomplete` what the format recorded in part only in this run.
+    first = ADDED.get(name) or manifest.get('incomplete', {}).get(name)
     if first is None or manifest.get('format', first) >= first:
         return ''
     return f'runs from before version {FIRST_VERSIONS[first]} lack it, so run the scenario again'
