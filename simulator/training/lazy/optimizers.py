@@ -109,6 +109,19 @@ class ExtendedState(tuple[Any, ...]):
         return super().__new__(cls, parts)
 
 
+class ExtendedTorchState(ExtendedState):
+    """An `ExtendedState` that ends in the parts of a `TorchState`, and compares like it."""
+
+    __slots__ = ()
+
+    def for_comparison(self) -> tuple[Any, ...]:
+        """Return parts that are equal for equal states."""
+        from bosphorus.simulator.learning.torch_backend.optimizers.session import TorchState
+
+        count = len(self) - len(TorchState._fields)
+        return *self[:count], TorchState(*self[count:])
+
+
 @cache
 def wrap_optimizer(
     optimizer: Optimizer,
@@ -130,9 +143,10 @@ def wrap_optimizer(
     count = correction + drift + sums_gradients + 2 * proximal
     sums = slice(correction + drift, correction + drift + sums_gradients)  # one extra or none
     inner_type = type(optimizer.init(np.zeros(3, np.float32)))
+    state_type = ExtendedTorchState if hasattr(inner_type, 'for_comparison') else ExtendedState
 
     def init(start: Floats) -> ExtendedState:
-        return ExtendedState(*[start] * count, *optimizer.init(start))  # the caller fills them in
+        return state_type(*[start] * count, *optimizer.init(start))  # the caller fills them in
 
     def update(
         gradient: Floats, state: Any, parameters: Floats, factor: float | Floats = 1.0
@@ -155,7 +169,7 @@ def wrap_optimizer(
             moved[..., start:stop] = parameters[..., start:stop]
         extras = list(state[:count])
         extras[sums] = [total + gradient for total in extras[sums]]
-        return moved, ExtendedState(*extras, *inner)
+        return moved, state_type(*extras, *inner)
 
     with_rule(
         update,

@@ -187,6 +187,6 @@ def _skip(journal: Journal, vectors: Sequence[Vector], mark: Skippable, rows: Ro
 
 def _without_dictionaries(result: Any) -> Any:
     """Leave out the dictionaries of a result. Those of equal modules can hold different pickles."""
-    if isinstance(result, tuple | list):
+    if isinstance(result, tuple | list) and not hasattr(result, 'for_comparison'):
         return [*map(_without_dictionaries, result)]
     return None if isinstance(result, dict) else result

@@ -110,6 +110,65 @@ def test_an_extended_run_equals_an_uninterrupted_one(tmp_path, form, training):
     assert_extends(tmp_path, training, **FORMS[form])
 
 
+def chained(optimizer):
+    parts = (
+        schedulers.ConstantLR(optimizer, total_iters=3),
+        schedulers.ExponentialLR(optimizer, 0.9),
+    )
+    return schedulers.ChainedScheduler(parts)
+
+
+ALL_SCHEDULERS = {
+    **{name: make for name, make in SCHEDULERS.items() if name != 'WarmRestarts'},
+    'CosineAnnealingWarmRestarts': SCHEDULERS['WarmRestarts'],
+    'ChainedScheduler': chained,
+    'ConstantLR': partial(schedulers.ConstantLR, total_iters=3),
+    'CosineAnnealingLR': partial(schedulers.CosineAnnealingLR, T_max=2 * ROUNDS),
+    'ExponentialLR': partial(schedulers.ExponentialLR, gamma=0.9),
+    'LinearLR': partial(schedulers.LinearLR, total_iters=3),
+    'MultiplicativeLR': partial(schedulers.MultiplicativeLR, lr_lambda=lambda step: 0.9),
+    'PolynomialLR': partial(schedulers.PolynomialLR, total_iters=3 * ROUNDS, power=2),
+    'SWALR': partial(optim.swa_utils.SWALR, swa_lr=0.05, anneal_epochs=5),
+}
+FEDAVG = {'fedavg': {'local_steps': 2}}
+
+
+def test_every_scheduler_of_pytorch_is_listed():
+    """`ReduceLROnPlateau` is rejected, because its step needs a metric."""
+    assert {*schedulers.__all__} - ALL_SCHEDULERS.keys() == {'LRScheduler', 'ReduceLROnPlateau'}
+
+
+@pytest.mark.parametrize('training', ['parameter_server', 'all_reduce', FEDAVG], ids=str)
+@pytest.mark.parametrize('name', ALL_SCHEDULERS)
+def test_every_scheduler_resumes(tmp_path, name, training):
+    def configure(module):
+        optimizer = optim.AdamW(module.parameters(), lr=0.01)
+        return optimizer, ALL_SCHEDULERS[name](optimizer)
+
+    assert_extends(tmp_path, training, optimizer=configure)
+
+
+@pytest.mark.parametrize('training', ['fedprox', 'ditto'])
+def test_a_scheduler_resumes_with_a_proximal_term(tmp_path, training):
+    scheduler = partial(schedulers.OneCycleLR, max_lr=0.1, total_steps=200, pct_start=0.02)
+    assert_extends(tmp_path, training, optimizer=with_scheduler(scheduler))
+
+
+def test_the_schedulers_of_clients_catch_up_in_linear_time(tmp_path, monkeypatch):
+    calls, step = [], schedulers.LRScheduler.step
+    monkeypatch.setattr(schedulers.LRScheduler, 'step', lambda self: calls.append(step(self)))
+    data = torch.utils.data.TensorDataset(torch.randn(48, 4), torch.arange(48) % 3)
+    optimizer = with_scheduler(partial(schedulers.OneCycleLR, max_lr=0.1, total_steps=100))
+    learning = {'model': Net, 'data': (data, data), 'batch_size': 8, 'optimizer': optimizer}
+    counts = []
+    for rounds in (10, 40):
+        calls.clear()
+        scenario = digits(FEDAVG, rounds, workers=2, learning=learning, resume=False)
+        bosphorus.run(scenario, out=tmp_path, progress=False)
+        counts.append(len(calls))
+    assert 2 * counts[0] < counts[1] < 6 * counts[0]  # starting from step 0 would take 16 times
+
+
 def test_the_scheduler_of_a_server_resumes(tmp_path):
     optimizer = with_scheduler(SCHEDULERS['StepLR'])
     assert_extends(tmp_path, {'fedavg': {'local_steps': 2, 'server_optimizer': optimizer}})

@@ -35,6 +35,7 @@ from bosphorus.simulator.learning.torch_backend.optimizers.schedulers import (
 from bosphorus.simulator.learning.torch_backend.placement import computing_on
 from bosphorus.simulator.learning.torch_backend.rounds import IN_OPTIMIZER, in_round
 from bosphorus.simulator.learning.torch_backend.state.object_state import ObjectState, Saved
+from bosphorus.simulator.learning.torch_backend.state.pickled_values import describe_layout
 from bosphorus.simulator.learning.torch_backend.state.replica import Replica
 from bosphorus.simulator.learning.torch_backend.state.unstorable import require_storable
 
@@ -61,6 +62,10 @@ class TorchState(NamedTuple):
     def for_transfer(self) -> tuple[Floats]:
         """Return the parts that count when a node sends the state to another."""
         return (self.values,)
+
+    def for_comparison(self) -> tuple[Any, ...]:
+        """Return parts that are equal for equal states, which their pickles need not be."""
+        return self.position, self.values, describe_layout(self.layout.tobytes())
 
     def for_snapshot(self) -> TorchState:
         """Raise a `TypeError` if a snapshot of the run cannot store the state."""

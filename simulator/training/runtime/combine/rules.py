@@ -321,7 +321,7 @@ class RuleCall(Skippable):
 
     def repeat(self, *vectors: Floats) -> Floats:
         """Apply the rule to other *vectors*, without its state, after the call has run."""
-        rng = self._draws and np.random.Generator(self._draws)
+        rng = None if self._draws is None else np.random.Generator(self._draws)
         return _stateless_outcome(self._rule.choice, vectors, rng, None).vector
 
     def __bound_values__(self) -> tuple[Any, ...]:

@@ -121,7 +121,7 @@ class IdleClients(Monitor):
         elif isinstance(value, np.ndarray):
             return self._stored(value)
         if isinstance(value, ExtendedState):
-            return ExtendedState(*map(self._offloaded, value))
+            return type(value)(*map(self._offloaded, value))
         if isinstance(value, tuple) and hasattr(value, '_fields'):  # optimizer or compressor state
             return type(value)(*map(self._offloaded, value))
         return value
