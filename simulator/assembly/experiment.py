@@ -62,7 +62,7 @@ def build_experiment(
         simulated_tokens=simulated_tokens(scenario),
         stated_directions=scenario.stated_directions,
     )
-    return Experiment(
+    experiment = Experiment(
         scoreboard,
         optimizer=_optimizer(scenario.learning, learning),
         optimizer_choice=scenario.learning.optimizer if scenario.learning else None,
@@ -79,6 +79,8 @@ def build_experiment(
             for choice in selected_components(scenario.training)
         ),
     )
+    experiment.warmup.is_needed = scenario.has_steady_state
+    return experiment
 
 
 def build_cluster(setup: RunSetup, recorder: Recorder) -> Cluster:

@@ -166,9 +166,10 @@ def long_transfer_errors() -> pd.Series:
         for row in rows.itertuples():
             link = {'bandwidth': f'{row.mbps} Mb/s', 'latency': f'{row.rtt_ms / 4} ms'}
             message = {'broadcast': {'shape': 'flat', 'segments': 1}}
+            cold = {'algorithm': message, 'bytes': f'{row.bytes} B', 'warmup': 0}
             scenario = {
                 'cluster': {'topology': {'star': {'workers': 2}}, 'link': link},
-                'training': {'collective': {'algorithm': message, 'bytes': f'{row.bytes} B'}},
+                'training': {'collective': cold},
             }
             [result] = run(scenario, out=folder, progress=False, jobs=1).runs
             seconds.append(result.summary['simulated_seconds'])

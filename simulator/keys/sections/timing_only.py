@@ -5,9 +5,11 @@ from __future__ import annotations
 from collections.abc import Callable, Mapping
 from typing import Any
 
+from bosphorus.simulator.cluster.networking.tcp_warmup import WARMUP_CALLS
 from bosphorus.simulator.diagnostics.messages import no_effect
 from bosphorus.simulator.diagnostics.notices import warn
 from bosphorus.simulator.registry import KINDS, TrainingProperties
+from bosphorus.simulator.results.settings import lookup
 
 _PROXY: Mapping[str, Any] = {
     'data': {'builtin:blobs': {'samples': 20_011, 'dimensions': 31}},
@@ -66,7 +68,9 @@ def with_defaults(scenario: Any, standardize: Callable[[Any], Mapping[str, Any]]
         kept = {key: value for key, value in learning.items() if key != 'global_batch_size'}
         return {**scenario, 'learning': {**kept, **PLACEHOLDER}}
     is_lockstep = training.has_barrier and not _has_random_links(scenario.get('cluster'))
-    rounds = LOCKSTEP_ROUNDS if is_lockstep else DEFAULT_ROUNDS
+    is_ideal = lookup(scenario, 'cluster.transport') in ('ideal', {'ideal': {}})
+    lockstep_rounds = LOCKSTEP_ROUNDS if is_ideal else WARMUP_CALLS + 1
+    rounds = lockstep_rounds if is_lockstep else DEFAULT_ROUNDS
     stop = {} if _has_disturbances(scenario) else {'stop': {'rounds': rounds}}
     return {**stop, **scenario, 'learning': {'optimizer': 'builtin:adam', **learning, **_PROXY}}
 

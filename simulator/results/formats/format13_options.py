@@ -9,6 +9,7 @@ those that inherit from `RoundOptions`.
 from typing import Any
 
 OLD_BEHAVIOR: dict[str, Any] = {
+    'training:collective.warmup': 0,
     'faults:bandwidth_trace.start': 'first_row',
 }
 """The value with which earlier runs ran, for each changed default and each new option.

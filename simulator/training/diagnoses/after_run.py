@@ -53,8 +53,11 @@ def diagnose(
     yield from _diagnose_compressors(runtime, is_gossip=is_gossip)
     if runtime.board.timing_only:
         if runtime.channel.compresses:
+            is_lockstep = 'collectives' in runtime.usage.features
             yield from mixed_phases(
-                runtime.channel.compressions.warmup_rounds, runtime.board.rounds
+                runtime.experiment.warmup.warmup_rounds(is_lockstep=is_lockstep),
+                runtime.channel.compressions.warmup_rounds,
+                runtime.board.rounds,
             )
         return
     yield from _diagnose_optimizers(runtime)

@@ -551,14 +551,14 @@ def test_the_bubble_matches_the_closed_form_of_gpipe(simulate):
 
 
 @recomputes('samples_per_second')
-def test_steady_throughput_matches_the_steps_of_the_second_round(simulate):
+def test_steady_throughput_matches_the_steps_of_the_sixth_round(simulate):
     base = {
         'cluster': {'topology': {'star': {'workers': 2}}},
         'learning': {'simulate_as': 'resnet50', 'batch_size': 8},
     }
     stored = simulate('all_reduce', base=base)
-    first, second = stored.table('spans').groupby('step')['end_ns'].max() / 1e9
-    stored.check(samples_per_second=2 * 8 / (second - first))
+    ends = stored.table('spans').groupby('step')['end_ns'].max() / 1e9
+    stored.check(samples_per_second=2 * 8 / (ends[6] - ends[5]))
 
 
 @recomputes('step_seconds tokens_per_second mfu goodput peak_memory_bytes')

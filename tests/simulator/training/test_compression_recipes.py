@@ -242,7 +242,9 @@ def test_the_first_rounds_take_the_uncompressed_time_or_warn(algorithm, options,
 def test_a_timing_only_run_warns_if_its_throughput_mixes_both_phases():
     learning = {'data': None, 'model': None, 'optimizer': None, 'simulate_as': 'resnet50'}
     options = {'learning': learning, 'compression': ['float16']}
-    assert 'before and after' in warnings_of(simulate('ddp', start_compression_iter=2, **options))
+    for start, is_mixed in ((6, True), (5, False)):  # the steady state leaves out five rounds
+        run = simulate('ddp', 8, start_compression_iter=start, **options)
+        assert ('before and after' in warnings_of(run)) == is_mixed
     assert 'before and after' not in warnings_of(simulate('ddp', **options))
 
 

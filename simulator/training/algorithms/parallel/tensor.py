@@ -27,7 +27,7 @@ from bosphorus.simulator.training.basics.prediction.collective_plan import (
     predict_collectives,
     total_bytes,
 )
-from bosphorus.simulator.training.basics.prediction.tcp_time import Traffic
+from bosphorus.simulator.training.basics.prediction.tcp_time import Calls, Traffic
 from bosphorus.simulator.training.basics.run_info import RunInfo
 from bosphorus.simulator.training.experiment import Experiment
 
@@ -352,7 +352,9 @@ class TensorParallel(parts.Plan):
             messages += times * sum(len(group.schedule) for group, _ in groups)
             largest = max(sizes.max() for _, sizes in groups) * groups[0][0].schedule.chunks
             plans = [group for group, _ in groups]
-            call_seconds, _ = predict_collectives(plans, largest, times * (self.info.rounds or 1))
+            call_seconds, _ = predict_collectives(
+                plans, largest, Calls(times * (self.info.rounds or 1))
+            )
             seconds += times * call_seconds
             exact &= not isinstance(call_seconds, Approximate)
             exact &= all(sizes.min() * len(sizes) == largest for _, sizes in groups)

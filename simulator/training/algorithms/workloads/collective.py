@@ -3,14 +3,24 @@
 from __future__ import annotations
 
 from collections.abc import Iterator
+from copy import copy
+from dataclasses import replace
 from math import isnan, nan
+from pathlib import Path
 from typing import Annotated, Any
 
 from annotated_types import Ge, Gt, Le
 
+from bosphorus.simulator.cluster.cluster import Cluster
 from bosphorus.simulator.cluster.devices.profile import DeviceProfile
 from bosphorus.simulator.cluster.devices.stragglers import has_delay
 from bosphorus.simulator.cluster.networking.network import Network
+from bosphorus.simulator.cluster.networking.tcp_warmup import (
+    WARMUP_CALLS,
+    adopt_connections,
+    settle_windows,
+    window_state,
+)
 from bosphorus.simulator.collectives import (
     Schedule,
     Streamed,
@@ -20,9 +30,14 @@ from bosphorus.simulator.collectives import (
 from bosphorus.simulator.collectives.auto import Only
 from bosphorus.simulator.collectives.declared import postcondition_problem, rank_count_problem
 from bosphorus.simulator.collectives.formulas import traffic_formulas
+from bosphorus.simulator.collectives.timed import Group
+from bosphorus.simulator.diagnostics.messages import no_effect
 from bosphorus.simulator.diagnostics.notices import warn
+from bosphorus.simulator.recording import Recorder
+from bosphorus.simulator.recording.options import NOTHING
 from bosphorus.simulator.registry import COLLECTIVES, TrainingProperties
 from bosphorus.simulator.registry.message_load import MessageLoad
+from bosphorus.simulator.seeds import Seeds
 from bosphorus.simulator.signatures import Choice
 from bosphorus.simulator.training.algorithms.workloads.repeated import Executions, Program
 from bosphorus.simulator.training.basics.prediction.approximate import Approximate
@@ -38,19 +53,21 @@ from bosphorus.simulator.training.basics.prediction.exchange_load import (
     messages_per_call,
 )
 from bosphorus.simulator.training.basics.prediction.sizes import Sizes, declares_sizes
-from bosphorus.simulator.training.basics.prediction.tcp_time import tcp_seconds
+from bosphorus.simulator.training.basics.prediction.tcp_time import Calls, tcp_seconds
 from bosphorus.simulator.training.basics.run_info import RunInfo
 from bosphorus.simulator.training.experiment import Experiment
 from bosphorus.simulator.units import Bytes, FlopCount
 
 
-def predict(info: RunInfo, *, algorithm: Choice, repeat: int, **options: Any) -> dict[str, float]:
+def predict(
+    info: RunInfo, *, algorithm: Choice, repeat: int, warmup: int, **options: Any
+) -> dict[str, float]:
     """Predict the duration of one collective call, and the total bytes of all calls."""
-    size = options['bytes']
+    size, calls = options['bytes'], Calls(repeat, warmup)
     if algorithm.properties.simulated_as_flows:
-        seconds, total = _predict_auto(info, size, repeat, algorithm.options.get('only'))
+        seconds, total = _predict_auto(info, size, calls, algorithm.options.get('only'))
     else:
-        seconds, total = predict_collectives([Collective.of(info, algorithm, size)], size, repeat)
+        seconds, total = predict_collectives([Collective.of(info, algorithm, size)], size, calls)
     speeds = info.devices.speed[info.hosts] if info.devices and options.get('work') else [0]
     if min(speeds) < max(speeds):  # ranks enter at different times
         seconds = Approximate(seconds)
@@ -58,7 +75,7 @@ def predict(info: RunInfo, *, algorithm: Choice, repeat: int, **options: Any) ->
     return {name: value for name, value in predictions.items() if not isnan(value)}
 
 
-def _predict_auto(info: RunInfo, size: float, calls: int, only: Only) -> tuple[float, float]:
+def _predict_auto(info: RunInfo, size: float, calls: Calls, only: Only) -> tuple[float, float]:
     """Predict the duration and the traffic of one `auto` all-reduce, in seconds and bytes."""
     if info.workers < 2 or info.graph is None or info.devices is None:
         return nan, nan
@@ -74,6 +91,10 @@ def check(info: RunInfo, *, algorithm: Choice, **options: Any) -> tuple[str, ...
     """Return the errors in a plug-in's schedule, and warn if a name suggests another operation."""
     if algorithm.properties.ambiguity:
         warn(algorithm.properties.ambiguity, kind='ambiguous_key')
+    has_tcp = info.network is None or info.network.tcp is not None
+    if options['warmup'] not in (0, WARMUP_CALLS) and not has_tcp:
+        message = '`training.collective.warmup` has no effect without TCP. Remove it.'
+        warn(no_effect(message, 'training.warmup'))
     problem = rank_count_problem(algorithm, info.workers)
     if algorithm.is_custom and not problem:
         group = Collective.of(info, algorithm, options['bytes'])
@@ -125,6 +146,7 @@ def collective(
     algorithm: Annotated[Choice, COLLECTIVES],
     bytes: Annotated[Bytes, Gt(0)],  # noqa: A002  # the scenario key
     repeat: Annotated[int, Ge(1), Le(100_000)] = 1,
+    warmup: Annotated[int, Ge(0), Le(1000)] = WARMUP_CALLS,
     work: Annotated[FlopCount, Ge(0)] = 0.0,
     stream: bool | None = None,
 ) -> dict[str, Any]:
@@ -144,7 +166,11 @@ def collective(
     bytes : size
         Size of each rank's vector.
     repeat : int
-        Number of consecutive calls.
+        Number of consecutive timed calls.
+    warmup : int
+        Number of unrecorded calls that warm the TCP connections before time 0, as in nccl-tests.
+        They have no faults or stragglers. Under packet loss, the windows then start at their
+        long-run limit. Use 0 to time a transfer on new connections.
     work : flop
         Computation that each rank performs before each call.
     stream : bool, optional
@@ -157,6 +183,8 @@ def collective(
     whole = len(group.streamed) <= LARGE if stream is None else not stream
     whole |= algorithm.properties.simulated_as_flows  # it needs only a few flows per rank
     schedule = group.schedule if whole else group.streamed
+    if warmup and experiment.cluster.network.tcp is not None:
+        _warm_connections(experiment.cluster, group, schedule, work, warmup)
     study = _CollectiveBenchmark(experiment, group, schedule, work)
     study.run(study.executions(repeat))
     seconds = sum(study.makespans) / len(study.makespans) if study.makespans else None
@@ -171,6 +199,37 @@ def collective(
         },
         'measured': {'collective_seconds': seconds},
     }
+
+
+def _warm_connections(
+    cluster: Cluster, group: Collective, schedule: Schedule | Streamed, work: float, calls: int
+) -> None:
+    """Run *calls* on an undisturbed copy of *cluster*, and give *cluster* their connections."""
+    network = cluster.network
+    copied = Cluster(
+        cluster.graph,
+        replace(network, loss=0 * network.loss, summing_switches=copy(network.summing_switches)),
+        cluster.devices,
+        Recorder(Path(), NOTHING),
+        link_settings=replace(cluster.link_settings, jitter=None),
+        seeds=Seeds(cluster.seeds.seed),
+    )
+    clock, fabric = copied.clock, copied.fabric
+    ranks = Group(copied, group.devices, schedule, name=group.algorithm.name)
+    sizes = chunk_sizes(group.size, schedule.chunks)
+
+    def program(rank: int) -> Program:
+        if work:  # idle connections may restart meanwhile
+            yield copied.compute(group.devices[rank], work, operation='work', step=0)
+        yield ranks.enter(rank, sizes)[1]
+
+    for _ in range(calls):
+        before = window_state(fabric.connections)
+        clock.run(clock.all_of([clock.process(program(rank)) for rank in range(schedule.ranks)]))
+        settle_windows(fabric.connections)
+        if window_state(fabric.connections) == before:  # further calls would repeat this one
+            break
+    adopt_connections(cluster.fabric, fabric, clock.now)
 
 
 def _margins(info: RunInfo, algorithm: Choice) -> dict[str, list[str]]:

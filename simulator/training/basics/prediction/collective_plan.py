@@ -31,7 +31,7 @@ from bosphorus.simulator.diagnostics.errors import ScheduleError
 from bosphorus.simulator.learning.arrays import Floats, Integers
 from bosphorus.simulator.signatures import Choice
 from bosphorus.simulator.training.basics.prediction.collective_time import Pattern, Step, Timing
-from bosphorus.simulator.training.basics.prediction.tcp_time import MAX_CALLS, Traffic
+from bosphorus.simulator.training.basics.prediction.tcp_time import MAX_CALLS, Calls, Traffic
 from bosphorus.simulator.training.basics.run_info import RunInfo
 from bosphorus.topologies.order import ring_order
 
@@ -149,11 +149,11 @@ class Collective:
 
 
 def predict_collectives(
-    groups: Sequence[Collective], size: float, calls: int = 1
+    groups: Sequence[Collective], size: float, calls: Calls = Calls()
 ) -> tuple[float, float]:
     """Predict the time and traffic of concurrent collectives on vectors of *size* bytes.
 
-    The time is the mean over consecutive *calls*, of which the first ones pay for slow start.
+    The time is the mean over consecutive *calls*, which pay for slow start unless they warm up.
 
     Returns
     -------

@@ -17,7 +17,7 @@ import numpy as np
 
 from bosphorus.simulator.learning.arrays import Floats, Integers
 from bosphorus.simulator.training.basics.prediction.approximate import Approximate
-from bosphorus.simulator.training.basics.prediction.tcp_time import Traffic, tcp_seconds
+from bosphorus.simulator.training.basics.prediction.tcp_time import Calls, Traffic, tcp_seconds
 from bosphorus.simulator.training.basics.run_info import RunInfo
 
 MAX_SEARCHED = 2**25  # limit on links traversed to find a prediction's routes (about a second)
@@ -93,7 +93,7 @@ class Timing:
         beta = max((cost.seconds_per_byte / cost.busiest for cost in self._costs), default=0.0)
         return alpha, beta
 
-    def seconds(self, chunk: float, closed_form: float | None, calls: int = 1) -> float:
+    def seconds(self, chunk: float, closed_form: float | None, calls: Calls) -> float:
         """Predict the collective's duration in seconds, given a chunk size of *chunk* bytes.
 
         *closed_form* is the duration according to the algorithm's formula, if it has one. The
@@ -134,7 +134,7 @@ class Timing:
             traffic.append(Traffic(repeats, source, target, chunks * chunk))
         return traffic
 
-    def _tcp_seconds(self, chunk: float, calls: int) -> float:
+    def _tcp_seconds(self, chunk: float, calls: Calls) -> float:
         """Predict the mean duration of *calls* over TCP, or return NaN if the steps are unknown."""
         if self._costs is None:
             return nan

@@ -14,6 +14,7 @@ import numpy as np
 
 from bosphorus.simulator.cluster.networking.network import Messaging
 from bosphorus.simulator.cluster.networking.tcp import PAYLOAD_FRACTION
+from bosphorus.simulator.cluster.networking.tcp_warmup import settle_windows
 from bosphorus.simulator.learning.arrays import Floats, Integers
 from bosphorus.simulator.training.basics.run_info import RunInfo
 
@@ -36,13 +37,25 @@ class Traffic(NamedTuple):
         return info.travel(self.source, self.target, weight * self.size)
 
 
+class Calls(NamedTuple):
+    """The number of consecutive calls that are timed, and of those that warm up before them."""
+
+    timed: int = 1
+    warmup: int = 0
+
+
 def tcp_seconds(
-    info: RunInfo, steps: Sequence[Traffic], calls: int = 1, messaging: Messaging = 'lockstep'
+    info: RunInfo,
+    steps: Sequence[Traffic],
+    calls: Calls = Calls(),
+    messaging: Messaging = 'lockstep',
 ) -> float:
     """Return the mean duration of consecutive *calls* of *steps* under the run's TCP settings."""
     connections = _Connections(info, messaging)
-    seconds = [connections.time_call(steps) for _ in range(min(calls, MAX_CALLS))]
-    mean = (sum(seconds) + (calls - len(seconds)) * seconds[-1]) / calls
+    for _ in range(min(calls.warmup, MAX_CALLS)):
+        connections.warm_up(steps)
+    seconds = [connections.time_call(steps) for _ in range(min(calls.timed, MAX_CALLS))]
+    mean = (sum(seconds) + (calls.timed - len(seconds)) * seconds[-1]) / calls.timed
     return max(mean, _busiest_link_seconds(info, steps))
 
 
@@ -65,6 +78,11 @@ class _Connections:
         self._messaging = messaging
         self._store = Store(info.routes.network, info.routes, fifo=False, traces=())
         self._now = 0.0
+
+    def warm_up(self, steps: Sequence[Traffic]) -> None:
+        """Make a call that is not timed."""
+        self.time_call(steps)
+        settle_windows(self._store.arrays['connections'])
 
     def time_call(self, steps: Sequence[Traffic]) -> float:
         """Return the seconds of consecutive *steps* and of their repeats."""

@@ -7,6 +7,7 @@ from typing import NamedTuple
 
 import numpy as np
 
+from bosphorus.simulator.cluster.networking.tcp_warmup import WARMUP_CALLS, settle_windows
 from bosphorus.simulator.diagnostics.messages import Diagnostic
 from bosphorus.simulator.diagnostics.notices import warn
 from bosphorus.simulator.learning.arrays import Floats
@@ -26,32 +27,62 @@ class Span(NamedTuple):
     seconds: float
 
 
+class SteadyState(NamedTuple):
+    """The `Span` of a run's typical rounds, and the number of first rounds that it leaves out."""
+
+    rounds: int
+    samples: int
+    seconds: float
+    warmup_rounds: int
+
+
 class WarmupCheck(Monitor):
-    """Records the rounds of a timing-only run, to separate its steady state from its two ends."""
+    """Records the rounds of a timing-only run, to separate its steady state from its two ends.
+
+    Attributes
+    ----------
+    is_needed : bool
+        Whether the run reports a steady state. Its TCP windows then take their long-run limits.
+    """
 
     def __init__(self, board: Scoreboard):
         self._board = board
+        self._has_tcp = board.cluster.network.tcp is not None
+        self._has_packet_loss = self._has_tcp and board.cluster.fabric.links['packet_loss'].any()
+        self.is_needed = False
         self._ends: list[Span] = []  # from the start of the run to the end of each round
 
     def round_counted(self) -> None:
         """Record the end of a round."""
         board = self._board
-        if board.timing_only:
+        if self.is_needed:
             self._ends.append(Span(board.rounds, board.samples, board.now))
+            if self._has_packet_loss:
+                settle_windows(board.cluster.fabric.connections)
 
-    def steady_state(self, *, is_lockstep: bool) -> Span | None:
+    def warmup_rounds(self, *, is_lockstep: bool) -> int:
+        """Return the number of first rounds that the steady state leaves out."""
+        wanted = WARMUP_CALLS if self._has_tcp else 1
+        # Without lockstep, one round may be atypical, so a short run keeps half of its rounds.
+        spare = len(self._ends) - 1 if is_lockstep else len(self._ends) // 2
+        return min(wanted, spare)
+
+    def steady_state(self, *, is_lockstep: bool) -> SteadyState | None:
         """Return the rounds that are typical of a long run, or None if there are none.
 
-        The first round overlaps with no earlier one. Unless the workers are in lockstep, the last
-        one differs too, because it shares the network with no later one. If long and short rounds
-        alternate, only whole periods count. A run that ends in a stall has no steady state.
+        The first round overlaps with no earlier one, and the first few pay for TCP's slow start.
+        Unless the workers are in lockstep, the last one differs too, because it shares the network
+        with no later one. If long and short rounds alternate, only whole periods count. A run that
+        ends in a stall has no steady state.
         """
         if not self._ends:
             return None
-        ends = self._ends if len(self._ends) > 1 else [Span(0, 0, 0.0), *self._ends]
-        longest = np.diff([end.seconds for end in ends], prepend=0.0).max()
+        ends = [Span(0, 0, 0.0), *self._ends]
+        longest = np.diff([end.seconds for end in ends]).max()
         if self._board.now - ends[-1].seconds > longest:
             return None
+        warmup = self.warmup_rounds(is_lockstep=is_lockstep)
+        ends = ends[warmup:]
         if not is_lockstep and len(ends) > 2:
             ends = ends[:-1]
         durations = np.diff([end.seconds for end in ends])
@@ -59,7 +90,7 @@ class WarmupCheck(Monitor):
         span = Span(
             last.rounds - first.rounds, last.samples - first.samples, last.seconds - first.seconds
         )
-        return span if min(span) > 0 else None
+        return SteadyState(*span, warmup) if min(span) > 0 else None
 
     def warn(self, *, is_lockstep: bool) -> None:
         """Warn if workers that are not in lockstep had no time to settle."""
@@ -71,9 +102,9 @@ class WarmupCheck(Monitor):
             )
 
 
-def mixed_phases(uncompressed_rounds: int, rounds: int) -> Iterator[str]:
+def mixed_phases(warmup: int, uncompressed_rounds: int, rounds: int) -> Iterator[str]:
     """Yield a warning if the steady state has rounds from before and after compression starts."""
-    if 1 < uncompressed_rounds < rounds:  # the first round is never a part of it
+    if max(1, warmup) < uncompressed_rounds < rounds:
         yield Diagnostic(
             'The throughput and the time per round average the rounds before and after '
             '`start_compression_iter`. Remove that option to get those of a long compressed run.',
