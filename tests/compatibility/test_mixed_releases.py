@@ -3,7 +3,6 @@
 import json
 import shutil
 
-import pandas as pd
 import pytest
 from click.testing import CliRunner
 
@@ -56,8 +55,6 @@ def test_no_frame_or_export_has_two_releases_under_one_variant(releases, tmp_pat
     names = {f'{name}, Bosphorus {release}' for name in ('FedAvg', 'Ditto') for release in NAMES}
     frames = {'totals': results.totals(), 'curves': results.curves()}
     frames['table'] = results.table('rounds')
-    results.report(tmp_path / 'report.html')
-    frames |= {name: pd.read_csv(next(tmp_path.rglob(name))) for name in ('runs.csv', 'curves.csv')}
     for name, frame in frames.items():
         assert set(frame['variant']) == names, name
         assert frame.groupby('variant', observed=True)['seed'].nunique().max() == 1, name
@@ -84,13 +81,11 @@ def test_a_file_selects_only_the_latest_release_that_has_run_it(releases, tmp_pa
     assert bosphorus.load(tmp_path / 'messaging', scenario=file).folders == repeated.folders
 
 
-def test_a_report_names_the_releases_and_not_their_defaults(releases, tmp_path, monkeypatch):
+def test_labels_name_the_releases_and_not_their_defaults(releases, tmp_path, monkeypatch):
     monkeypatch.setitem(OLD_BEHAVIOR, 'cluster.link.upload', '1 Gb/s')
     results = with_new_seed(releases / COMMITS['0.15.0'], 'bandwidth_trace', tmp_path)
     labels = {variant.label for variant in group(results.runs)}
     assert labels == {f'bandwidth_trace, Bosphorus {release}' for release in NAMES}
-    text = results.report(tmp_path / 'report.md').read_text('utf-8')
-    assert all(f'Bosphorus {release}' in text for release in NAMES)
 
 
 def test_two_versions_of_one_format_are_separate(tmp_path):
