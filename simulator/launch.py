@@ -131,6 +131,20 @@ def planner_for(address: str | None, plugins: Sequence[Path]) -> Planner:
     return plan_remotely
 
 
+def _check_disk(jobs: Sequence[Job]) -> None:
+    """Reject the *jobs* before training if their personal models will not fit the disk."""
+    from bosphorus.simulator.sweep.fit import require_disk_for_personal_models
+    from bosphorus.simulator.sweep.resources import stores_personal_models
+
+    # The models of a finished run are already on the disk.
+    new = [
+        job for job in jobs if stores_personal_models(job.spec.scenario) and not is_finished(job)
+    ]
+    if new:
+        with collect_warnings(propagate=False):  # the checks have reported those of the setup
+            require_disk_for_personal_models([job.spec for job in new], new[0].folder)
+
+
 def run_jobs(
     jobs: list[Job],
     *,
@@ -174,6 +188,7 @@ def run_jobs(
     from bosphorus.simulator.sweep.progress import print_results, watching
 
     jobs = assign_devices(jobs, device, is_local=address is None)
+    _check_disk(jobs)
     console = Console(stderr=True, quiet=not progress)
     silent = _Silent()
     display = (

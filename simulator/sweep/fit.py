@@ -12,6 +12,7 @@ from pathlib import Path
 from typing import Any
 
 from bosphorus.simulator.assembly.setup import RunSetup, build_setup
+from bosphorus.simulator.diagnostics.errors import ScenarioError
 from bosphorus.simulator.host.disk import free_disk
 from bosphorus.simulator.host.memory import total_memory
 from bosphorus.simulator.keys.schema import Scenario
@@ -136,6 +137,24 @@ def study_needs(
             return None
         resources.append(known[key])
     return StudyNeeds(resources, processes, Path('runs'))
+
+
+def require_disk_for_personal_models(specs: Sequence[RunSpec], folder: Path) -> None:
+    """Reject runs whose personal models could not be saved in *folder* after their training.
+
+    Raises
+    ------
+    ScenarioError
+        If they need more than the free disk space.
+    """
+    needs = study_needs(specs)
+    needed = sum(run.results for run in needs.runs) if needs else 0.0
+    if needed > (free := _free_disk(folder)):
+        raise ScenarioError(
+            f'{specs[0].scenario.name}: The personal models need about {rough_bytes(needed)} of '
+            f'disk space, but {rough_bytes(free)} is free. Use `--out` on a larger disk, or write '
+            '`record: {personal_models: false}` to keep only their scores.'
+        )
 
 
 def _setup_of(scenario: Scenario, models: dict[Hashable, Model]) -> RunSetup:

@@ -19,6 +19,7 @@ from bosphorus.simulator.keys.schema import Scenario
 from bosphorus.simulator.keys.sections.resume import Resume
 from bosphorus.simulator.learning.gradients.pool import may_hide_state
 from bosphorus.simulator.learning.profiles.profile import profile_of
+from bosphorus.simulator.recording.section import wants_personal_models
 from bosphorus.simulator.registry import RULES
 from bosphorus.simulator.resume.limit import DEFAULT_GROWTH
 from bosphorus.simulator.resume.snapshots import KEPT_FRACTION, MIN_CPU_SECONDS
@@ -54,7 +55,7 @@ class Resources(NamedTuple):
     messages, vectors, data, activations : float
         The parts of its memory. *vectors* is everything that grows with the model's size.
     results : float
-        The model and the traces, as far as they are known.
+        The models and the traces, as far as they are known.
     store : StoreSize
     max_kept : float
         The size up to which a finished run keeps `resume.db`.
@@ -137,12 +138,23 @@ def run_resources(setup: RunSetup, predictions: Mapping[str, float] | None = Non
         vectors=vectors.in_memory * size + ELEMENT * profile.frozen,
         data=_data_bytes(learning),
         activations=ELEMENT * profile.kept * workload.batch_size * threads,
-        results=size,
+        results=size * (1 + workload.sampled_workers * stores_personal_models(scenario)),
         store=predict_store(scenario, workload, vectors.in_snapshot * size, size),
         max_kept=KEPT_FRACTION * (resume.limit or DEFAULT_GROWTH),
         offloaded=max(0.0, vectors.offloaded * size - MEMORY_BUDGET),
         first_snapshot=min(MIN_CPU_SECONDS, resume.every or MIN_CPU_SECONDS),
     )
+
+
+def stores_personal_models(scenario: Scenario) -> bool:
+    """Return whether a run's algorithm declares personal models that `model.npz` will hold."""
+    training = scenario.training
+    if scenario.timing_only or not wants_personal_models(scenario.record):
+        return False
+    has_models = training.properties.personal or training.properties.local_layers(
+        **training.options
+    )
+    return bool(has_models) and training.options.get('privacy') is None
 
 
 def _sums_in_stages(setup: RunSetup) -> bool:

@@ -9,13 +9,13 @@ from typing import Any, NamedTuple
 import numpy as np
 
 from bosphorus.simulator.diagnostics.errors import DataError
-from bosphorus.simulator.diagnostics.notices import warn
 from bosphorus.simulator.learning import Learning, Samples
 from bosphorus.simulator.learning.arrays import Floats
 from bosphorus.simulator.learning.models import Evaluation
 from bosphorus.simulator.learning.models.layout import normalization_layers
 from bosphorus.simulator.learning.samples.client_validation import client_validation_sets
 from bosphorus.simulator.learning.samples.held_out import NEEDS_CLIENT_TESTS
+from bosphorus.simulator.recording.section import wants_personal_models
 from bosphorus.simulator.training.basics.privacy_ledger import PrivacyLedger
 from bosphorus.simulator.training.lazy.graph import Graph
 from bosphorus.simulator.training.lazy.vectors import trained_statistics
@@ -30,7 +30,6 @@ from bosphorus.simulator.training.measurement.scores.assigned import AsModel, As
 from bosphorus.simulator.training.nodes.state import NodeState, Roster
 
 PERSONAL_METRICS = ('personal_loss', 'personal_accuracy', 'lowest_personal_accuracy')
-MAX_SAVED_BYTES = 100e6  # a population's models could fill the disk
 
 
 def with_test_samples(workers: list[NodeState], learning: Learning) -> list[NodeState]:
@@ -83,7 +82,6 @@ class PersonalEvaluator(Monitor):
         self._assigned = AssignedModels(board, learning, roster, graph)
         self._privacy = privacy
         self._has_assigned_models = False
-        self._unsaved_bytes = 0
         workers = [roster.nodes[worker] for worker in roster.workers]
         self._honest = [worker for worker in workers if not worker.byzantine] or workers
         self._workers = with_test_samples(self._honest, self._learning)
@@ -133,26 +131,12 @@ class PersonalEvaluator(Monitor):
         if self.in_use and not self._is_main_score and self._board.held is not None:
             self._evaluate()
 
-    def finished(self) -> None:
-        """Warn if the personal models are too large to be saved."""
-        if self._unsaved_bytes and not self._evaluations.kept().of_workers:
-            warn(
-                'The personal models were not saved, because they take '
-                f'{self._unsaved_bytes / 1e6:,.0f} MB, and the limit is '
-                f'{MAX_SAVED_BYTES / 1e6:.0f} MB. The scores are not affected. To keep the '
-                'models, use fewer clients or a smaller model.',
-                kind='limit_reached',
-            )
-
     def _keep_for_saving(self) -> None:
-        """Add the models to the latest test. Those from `Node.scored` are saved at any size."""
-        if not self._has_assigned_models:
-            if self._privacy.is_private:  # they have no noise, so epsilon does not cover them
-                return
-            distinct = {worker.reported.personal_model for worker in self._honest}
-            if (size := 4 * len(distinct) * self._learning.model.dimension) > MAX_SAVED_BYTES:
-                self._unsaved_bytes = size
-                return
+        """Add the models to the latest test, unless the run stores none."""
+        if not wants_personal_models(self._board.cluster.recorder.options):
+            return
+        if self._privacy.is_private and not self._has_assigned_models:
+            return  # they have no noise, so epsilon does not cover them
         ids = [worker.id for worker in self._honest]
         models = self._models_of(self._honest, ())
         self._evaluations.latest.of_workers = dict(zip(ids, models, strict=True))

@@ -6,7 +6,7 @@ from click.testing import CliRunner
 
 import bosphorus
 from bosphorus.simulator.cli import main
-from bosphorus.simulator.training.measurement.scores import personal
+from bosphorus.simulator.sweep import fit
 from tests.simulator.resume.conftest import ALWAYS, assert_same_results, attempt, uninterrupted
 from tests.simulator.training.test_running_statistics import learning_for, scenario
 
@@ -15,8 +15,8 @@ pytestmark = [pytest.mark.slow, pytest.mark.filterwarnings('ignore::bosphorus.Bo
 OWN_HEADS = {'local_layers': ['head'], 'clients_per_round': 2}
 
 
-def run(training, folder):
-    plain = scenario(training, servers=1, rounds=2)
+def run(training, folder, **sections):
+    plain = scenario(training, servers=1, rounds=2) | sections
     [result] = bosphorus.run(plain, out=folder, progress=False).runs
     return result, dict(np.load(result.folder / 'model.npz'))
 
@@ -42,12 +42,54 @@ def test_the_saved_models_have_the_reported_loss(training, tmp_path):
     assert '`scored_parameters`' in export(result, tmp_path)
 
 
-def test_models_above_the_limit_are_left_out_with_a_warning(tmp_path, monkeypatch):
-    monkeypatch.setattr(personal, 'MAX_SAVED_BYTES', 1000)
-    result, saved = run('ditto', tmp_path)
+def test_large_models_are_saved(tmp_path):
+    plain = {
+        'stop': {'rounds': 1},
+        'cluster': {'topology': {'star': {'clients': 3, 'servers': 1}}},
+        'learning': {
+            'data': 'iris',
+            'model': {'mlp': {'hidden': [3000, 3000]}},
+            'optimizer': 'sgd',
+        },
+        'training': 'local',
+    }
+    [folder] = bosphorus.run(plain, out=tmp_path, progress=False).folders
+    models = np.load(folder / 'model.npz')['scored_parameters']
+    assert models.nbytes > 100e6
+    assert len({model[-3:].tobytes() for model in models}) == 3
+
+
+def test_a_scenario_can_leave_them_out(tmp_path):
+    result, saved = run('ditto', tmp_path, record={'personal_models': False})
     assert 'scored_parameters' not in saved
-    assert 'were not saved' in str(result.summary['warnings'])
+    assert result.summary['personal_loss'] == run('ditto', tmp_path)[0].summary['personal_loss']
     assert 'did not save' in export(result, tmp_path)
+
+
+@pytest.mark.parametrize('training', ['local', 'ditto', {'fedavg': {'local_layers': ['head']}}])
+def test_models_that_do_not_fit_the_disk_are_rejected_before_training(
+    training, tmp_path, monkeypatch
+):
+    stored, saved = run(training, tmp_path / 'stored')
+    size = saved['scored_parameters'].nbytes
+    monkeypatch.setattr(fit, 'free_disk', lambda folder: 0.9 * size)
+    with pytest.raises(bosphorus.ScenarioError, match=r'record: {personal_models: false}'):
+        run(training, tmp_path / 'new')
+    assert not [*(tmp_path / 'new').rglob('manifest.json')]
+    assert run(training, tmp_path / 'stored')[0].folder == stored.folder
+    run(training, tmp_path / 'new', record={'personal_models': False})
+    monkeypatch.setattr(fit, 'free_disk', lambda folder: 1.5 * size)
+    run(training, tmp_path / 'new')
+
+
+def test_the_trials_of_a_search_store_no_personal_models(tmp_path):
+    search = {'over': {'learning.batch_size': [8, 16]}, 'seeds': 1}
+    result, _ = run('local', tmp_path, search=search)
+    files = [*tmp_path.rglob('model.npz')]
+    assert len(files) == 3
+    assert [file.parent for file in files if 'scored_parameters' in np.load(file)] == [
+        result.folder
+    ]
 
 
 def test_a_private_run_saves_no_personal_models(tmp_path):
