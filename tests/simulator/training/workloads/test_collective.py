@@ -102,11 +102,14 @@ def test_time_is_as_predicted_where_messages_share_links(tmp_path, topology, alg
 
 
 def test_messages_that_reach_a_link_one_after_the_other_beat_the_prediction(tmp_path):
-    """The steps cross 1, 2 and 4 links of 1 ms, and fill their busiest link for 6, 6 and 4.5 ms."""
-    made = scenario(UNLIKE['ring'], 'halving_doubling')
+    """The steps cross 1, 2 and 4 links of 1 ms, and each fills its busiest link for 6 ms.
+
+    In the last, both ways around the ring tie. Four flows then take the link from 1 to 0.
+    """
+    made = scenario(UNLIKE['ring'], 'halving_doubling', routing='shortest')
     summary = run(made, tmp_path)
-    at_once = 2 * (6 + 6 + 4.5 + 1 + 2 + 4) * 1e-3
-    never_idle = 2 * (6 + 6 + 4.5 + 1 + 1 + 1) * 1e-3
+    at_once = 2 * (6 + 6 + 6 + 1 + 2 + 4) * 1e-3
+    never_idle = 2 * (6 + 6 + 6 + 1 + 1 + 1) * 1e-3
     assert predict_metrics(made)['collective_seconds'] == pytest.approx(at_once)
     assert 'collective_seconds' in summary['approximate']
     assert never_idle < summary['collective']['seconds'] < 0.99 * at_once
@@ -115,7 +118,7 @@ def test_messages_that_reach_a_link_one_after_the_other_beat_the_prediction(tmp_
 @pytest.mark.parametrize(
     ('link_settings', 'rel'),
     [
-        ({'routing': 'ecmp'}, 1e-9),
+        ({'routing': 'shortest'}, 1e-9),
         ({'sharing': 'none'}, 1e-9),
         ({'sharing': 'fifo'}, 0.25),  # links serve one message while others still come
     ],
@@ -124,6 +127,14 @@ def test_time_is_as_predicted_for_every_transport_setting(tmp_path, link_setting
     made = scenario({'fat_tree': {'workers': 16}}, 'halving_doubling', **link_settings)
     measured = run(made, tmp_path)['collective']['seconds']
     assert predict_metrics(made)['collective_seconds'] == pytest.approx(measured, rel=rel)
+
+
+def test_uneven_collisions_make_the_prediction_an_approximate_upper_bound(tmp_path):
+    """Ranks whose flows collide less enter the next step early."""
+    made = scenario({'fat_tree': {'workers': 16}}, 'halving_doubling', routing='ecmp')
+    summary = run(made, tmp_path)
+    assert 'collective_seconds' in summary['approximate']
+    assert 0.95 < summary['collective']['seconds'] / predict_metrics(made)['collective_seconds'] < 1
 
 
 def test_many_paths_make_a_collective_on_a_fat_tree_faster(tmp_path):
