@@ -16,6 +16,7 @@ from bosphorus.simulator.assembly.lineage import build_ledger
 from bosphorus.simulator.assembly.metrics import build_metrics
 from bosphorus.simulator.assembly.schedules import build_schedule, scheduled_optimizer
 from bosphorus.simulator.assembly.setup import RunSetup
+from bosphorus.simulator.assembly.skipping import obstacle_to_skipping
 from bosphorus.simulator.cluster.cluster import Cluster
 from bosphorus.simulator.cluster.failures.injection import inject_faults
 from bosphorus.simulator.cluster.time_series import apply_profiles
@@ -80,6 +81,7 @@ def build_experiment(
         ),
     )
     experiment.warmup.is_needed = scenario.has_steady_state
+    experiment.may_skip_rounds = not obstacle_to_skipping(scenario, info)
     return experiment
 
 

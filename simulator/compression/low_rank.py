@@ -46,6 +46,7 @@ class LowRankState(NamedTuple):
             'are accuracy and time.'
         ),
     },
+    repeats_packets=lambda **_: True,
 )
 def powersgd(shapes: Shapes, *, rank: Annotated[int, Ge(1)] = 2) -> Compressor:
     """PowerSGD: send each weight matrix as a product of two low-rank factors.

@@ -136,6 +136,9 @@ class CompressorProperties(Properties):
         Workers add the weight decay of SGD to their gradients before such a compressor.
     needs_whole_layers : bool
         Whether it compresses weight matrices, and so cannot work on shards or fragments.
+    repeats_packets : callable
+        ``(**options) -> bool``: whether it has no warm-up or other schedule for the size of its
+        packets. A long timing-only run may then skip equal rounds.
     biased : bool
         Whether it distorts each worker's update in its own way, so that without error feedback
         training on non-IID data settles away from the optimum. A run warns if weight decay, added
@@ -156,6 +159,7 @@ class CompressorProperties(Properties):
     sends_increments: bool = False
     applies_momentum: bool = False
     needs_whole_layers: bool = False
+    repeats_packets: Callable[..., bool] = not_inherited(default=lambda **_: False)  # noqa: RUF009 - a field
     biased: bool = False
     encode_passes: float = 32.0
     decode_passes: float = 3.0

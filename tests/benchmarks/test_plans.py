@@ -87,3 +87,29 @@ def test_speed_of_a_plan_search_for_512_gpus(benchmark, settings):
     print(f'\n512 GPUs: {seconds:.1f} s, {result.simulated} of {result.fitting} plans simulated')
     print(result.ranking[0].plan)
     assert result.simulated < result.fitting / 10
+
+
+def test_skipping_equal_rounds_against_simulating_them(tmp_path):
+    """Target: 160 billion tokens in 10 s."""
+    scenario = {
+        'cluster': {
+            'topology': {'gpu_nodes': {'workers': 64, 'nic': 1}},
+            'link': {'bandwidth': '25 Gb/s'},
+            'device': 'A100',
+            'faults': [{'node_failures': {'mtbf': '264 days', 'repair': '20 h'}}],
+        },
+        'learning': {'simulate_as': 'llama3_8b'},
+        'parallelism': {'zero': 3, 'recompute': 'full', 'data': 8, 'global_batch_size': 128},
+        'training': 'all_reduce',
+        'checkpoint': {'every': '30 min', 'save': '60 s', 'restart': '10 min', 'spare_nodes': 2},
+    }
+
+    def seconds_per_step(**sections):
+        seconds, results = timed(partial(run, scenario | sections, out=tmp_path, progress=False))
+        return seconds, seconds / results.runs[0].summary['rounds']
+
+    seconds_per_step(stop={'steps': 1})  # load the compiled kernel
+    _, full = seconds_per_step(stop={'steps': 500}, record={'all_rounds': True})
+    seconds, skipping = seconds_per_step(stop={'tokens': '160B'})
+    print(f'\n160B tokens: {seconds:.1f} s, {full / skipping:.0f} times faster than all rounds')
+    assert full > 50 * skipping

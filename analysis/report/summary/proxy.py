@@ -55,6 +55,21 @@ def batch_notice(study: Study) -> Phrase:
     return compose('Sequences per step: {}', join_words(*clauses, separator='; '))
 
 
+def skipped_rounds_note(study: Study) -> Phrase:
+    """State how many equal rounds the runs have skipped."""
+    counts = [count for run in study.runs if (count := run.summary.get('skipped_rounds'))]
+    if not counts:
+        return EMPTY
+    amount = ' to '.join(dict.fromkeys(f'{count:,}' for count in (min(counts), max(counts))))
+    subject = 'The run' if len(study.runs) == 1 else f'{len(counts):,} of {len(study.runs):,} runs'
+    return compose(
+        '{} skipped {} rounds that equal simulated ones. All totals include them, but the traces '
+        'do not',
+        subject,
+        amount,
+    )
+
+
 def _describe_models(study: Study, groups: Sequence[Group]) -> Phrase:
     if all('model' not in group.scenario['learning'] for group in groups):
         is_stated = any(_has_other_optimizer(group) for group in groups)

@@ -41,7 +41,7 @@ def _check(*, period: float, online: float | None, **_: object) -> None:
         )
 
 
-@FaultProperties(valid=_check, resolve=_resolve, crashes_devices=True)
+@FaultProperties(valid=_check, resolve=_resolve, crashes_devices=True, changes_at_timers=True)
 def day_night(
     cluster: Cluster,
     seeds: Seeds,

@@ -39,6 +39,7 @@ def check_node_failures(
     valid=check_node_failures,
     example={'mtbf': '10 s', 'repair': '1 s'},
     only_crashes=True,
+    changes_at_timers=True,
     fails_nodes=True,
 )
 def node_failures(

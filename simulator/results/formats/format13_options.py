@@ -8,7 +8,17 @@ those that inherit from `RoundOptions`.
 
 from typing import Any
 
+from bosphorus.simulator.results.settings import lookup, selected_name
+
+
+def _simulated_all_rounds(scenario: Any) -> bool | None:
+    learning = lookup(scenario, 'learning') or {}
+    is_timing_only = 'simulate_as' in learning and 'model' not in learning
+    return (is_timing_only and selected_name(scenario, 'training') != 'single_worker') or None
+
+
 OLD_BEHAVIOR: dict[str, Any] = {
+    'record.all_rounds': _simulated_all_rounds,
     'training:collective.warmup': 0,
     'faults:bandwidth_trace.start': 'first_row',
 }

@@ -55,6 +55,7 @@ ALL_REDUCES_CHANGES: dict[str, Any] = FAMILY | {
     predict=predict_traffic,
     defaults={'server_optimizer': OPTIMIZERS.choice('nesterov', lr=0.7, momentum=0.9)},
     model_copies='same',
+    repeats_rounds=lambda **_: True,
     objective='uniform',
     departures={
         'defaults': (
@@ -99,6 +100,7 @@ def diloco(node: Node, *, inner_steps: InnerSteps = 50) -> Steps:
         'sparse_average': 'senders',
     },
     model_copies='same',
+    repeats_rounds=lambda **_: True,
     objective='uniform',
     departures={
         'update': (
@@ -364,6 +366,7 @@ def noloco(
         ],
     },
     model_copies='same',
+    repeats_rounds=lambda **_: True,
     objective='uniform',
     assumes_iid='it takes the sign of a sparse or noisy mean',
 )

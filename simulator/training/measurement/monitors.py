@@ -15,8 +15,8 @@ if TYPE_CHECKING:
 class Monitor:
     """Observes a run. A round calls the hooks in the order in which they are defined here.
 
-    Only algorithms that are made of node programs call `before_scoring`, `after_scoring` and
-    `rolled_back`.
+    Only algorithms that are made of node programs call `before_scoring`, `after_scoring`,
+    `rounds_skipped` and `rolled_back`.
 
     Attributes
     ----------
@@ -41,6 +41,9 @@ class Monitor:
     def after_scoring(self, contributions: Sequence[Contribution], /) -> None:
         """Observe the *contributions* that a round has used, after its evaluation."""
 
+    def rounds_skipped(self, seconds: float, /) -> None:
+        """Observe that rounds have been counted which take the next *seconds*."""
+
     def rolled_back(self, round_: int, node: NodeState | None, /) -> None:
         """Observe that *node*, or every node if it is None, has lost its work from *round_* on."""
 
@@ -61,6 +64,7 @@ class Hooks:
         self.tested: list[Callable[[], None]] = []
         self.evaluated: list[Callable[[], None]] = []
         self.after_scoring: list[Callable[[Sequence[Contribution]], None]] = []
+        self.rounds_skipped: list[Callable[[float], None]] = []
         self.rolled_back: list[Callable[[int, NodeState | None], None]] = []
         self.finished: list[Callable[[], None]] = []
 

@@ -1,13 +1,14 @@
-"""Warn before a run that takes many minutes only because of its number of messages."""
+"""Warn before a run that takes many minutes only because of its messages or rounds."""
 
 from __future__ import annotations
 
 from collections.abc import Mapping
 from dataclasses import replace
-from math import ceil
+from math import ceil, inf
 from numbers import Real
 
 from bosphorus.simulator.assembly.predictions import closed_forms
+from bosphorus.simulator.assembly.skipping import obstacle_to_skipping
 from bosphorus.simulator.cluster.failures.round_events import AfterRounds
 from bosphorus.simulator.collectives.other_job import ring_flows
 from bosphorus.simulator.diagnostics.errors import AlgorithmError, as_sentence
@@ -25,6 +26,7 @@ MANY_PER_WORKER = 16  # per round; with fewer, the run is long because of its ro
 # Rough CPU seconds per message, measured on timing-only runs of 128 to 1,024 GPUs.
 COLLECTIVE_MESSAGE = 1e-6  # runs no Python
 PROGRAM_MESSAGE = 50e-6
+WORKER_ROUND = 3e-4  # of one worker's program, apart from its messages
 CONCURRENT_FLOW = 15e-9  # in addition, for each flow that fair sharing revisits
 
 
@@ -33,6 +35,9 @@ def warn_of_many_messages(
 ) -> None:
     """Warn if simulating the messages takes longer than `LONG_RUN`, and name a faster setting."""
     _warn_of_busy_jobs(scenario, info, predictions)
+    obstacle = obstacle_to_skipping(scenario, info)
+    if not obstacle:
+        return
     if rounds := _rounds_until_time_limit(scenario, info):
         info = replace(info, rounds=min(rounds, info.rounds or rounds))
         predictions = closed_forms(scenario, info)
@@ -41,17 +46,49 @@ def warn_of_many_messages(
     seconds = load.point_to_point * (PROGRAM_MESSAGE + sharing)
     seconds += load.collective * COLLECTIVE_MESSAGE
     if seconds < LONG_RUN or load.messages < MANY_PER_WORKER * info.workers * (info.rounds or 1):
+        if scenario.timing_only:
+            _warn_of_many_rounds(scenario, info, obstacle)
         return
     remedy = as_sentence(load.remedy)
     if sharing > PROGRAM_MESSAGE:
         alternative = remedy[0].lower() + remedy[1:]
         remedy = f'Set `cluster.sharing_tolerance`, for example to 100 us, or {alternative}'
-    duration = f'{seconds / 60:.0f} minutes' if seconds < 7200 else f'{seconds / 3600:,.0f} hours'
+    reason = f' It cannot skip equal rounds, because {obstacle}.' * scenario.timing_only
     warn(
-        f'The run sends up to {load.messages:,.0f} messages, which take roughly {duration} to '
-        f'simulate. {remedy} That is faster, but changes the result.',
+        f'The run sends up to {load.messages:,.0f} messages, which take roughly '
+        f'{_format_duration(seconds)} to simulate. {remedy} That is faster, but changes the '
+        f'result.{reason}',
         kind='many_messages',
     )
+
+
+def _warn_of_many_rounds(scenario: Scenario, info: RunInfo, obstacle: str) -> None:
+    """Warn if the rounds of a timing-only run take longer than `LONG_RUN`, and say why."""
+    rounds, plan = info.rounds, info.deployment
+    if plan and plan.workers == 1 and plan.steady and not plan.faulty:  # it needs no network
+        return
+    if scenario.stop.time is not None:
+        one_round = replace(info, rounds=1)
+        communication = _communication_seconds(
+            scenario, one_round, closed_forms(scenario, one_round)
+        )
+        computing = compute_seconds(scenario, info)
+        if plan is not None:
+            steps = scenario.training.properties.steps_per_round(**scenario.training.options)
+            computing = (steps or 1) * plan.nominal_step(0).seconds
+        if round_seconds := computing + communication:
+            rounds = int(min(rounds or inf, scenario.stop.time / round_seconds))
+    if rounds and (seconds := rounds * info.workers * WORKER_ROUND) >= LONG_RUN:
+        warn(
+            f'The run simulates each of about {rounds:,} rounds, which takes at least '
+            f'{_format_duration(seconds)}. It cannot skip equal rounds, because {obstacle}. Lower '
+            '`stop`, and use several seeds if the run is random.',
+            kind='many_messages',
+        )
+
+
+def _format_duration(seconds: float) -> str:
+    return f'{seconds / 60:.0f} minutes' if seconds < 7200 else f'{seconds / 3600:,.0f} hours'
 
 
 def _rounds_until_time_limit(scenario: Scenario, info: RunInfo) -> int | None:

@@ -86,7 +86,9 @@ def predict(info: RunInfo) -> dict[str, float]:
     return {'step_seconds': info.deployment.nominal_step(0).seconds}
 
 
-@TrainingProperties(check=check, predict=predict, objective='samples')
+@TrainingProperties(
+    check=check, predict=predict, repeats_rounds=lambda **_: True, objective='samples'
+)
 def single_worker(experiment: Experiment) -> dict[str, Any]:
     """Train on a single group of GPUs, as configured in the `parallelism` section.
 
@@ -112,6 +114,7 @@ def single_worker(experiment: Experiment) -> dict[str, Any]:
     checkpoints = Checkpoints(experiment, execution.nodes)
     if deployment.timing_only:
         is_steady = deployment.steady and not deployment.faulty
+        is_steady &= not experiment.recorder.options.all_rounds
         execution.run(execution.timed_steps(checkpoints, is_steady=is_steady))
     else:
         execution.run(steps(execution, checkpoints=checkpoints))

@@ -48,6 +48,9 @@ class GpuGroup:
         Whether a device was paused or a link was down at any time.
     """
 
+    TOTALS = ('steps', '_ended_steps', 'totals')
+    """The attributes to which every round adds."""
+
     def __init__(
         self,
         cluster: Cluster,
@@ -73,6 +76,7 @@ class GpuGroup:
         self._schedules = schedule, CheckpointSchedule(cluster)  # with and without a barrier
         self.undisturbed_seconds = 0.0
         self.undisturbed_steps = 0
+        self._skipped_seconds = 0.0  # before the next steps
         self._cycle_start = 0.0
         self._cycle_steps = 0  # also 0 if an outage began or ended during the cycle
         self.saw_outage = False
@@ -113,6 +117,13 @@ class GpuGroup:
         self._end_steps()
         self._running = steps, self._paced_time(), seconds
         return seconds
+
+    def skip(self, rounds: int, seconds: float, saving: float) -> None:
+        """Count *rounds* like the last one, which take *seconds* including *saving*."""
+        self._skipped_seconds = seconds
+        if not self._cluster.down:
+            self.undisturbed_seconds += seconds - saving
+            self.undisturbed_steps += rounds * self._cycle_steps
 
     def sent_bytes(self) -> float:
         """Return the traffic between the group's GPUs so far. A step sends at an even rate."""
@@ -182,7 +193,8 @@ class GpuGroup:
         if self._cycle_steps and not self._cluster.down:
             self.undisturbed_seconds += now - self._cycle_start
             self.undisturbed_steps += self._cycle_steps
-        self._cycle_start = now
+        self._cycle_start = now + self._skipped_seconds
+        self._skipped_seconds = 0.0
         self._cycle_steps = steps
 
     def _sample_stragglers(self, start: float) -> tuple[Floats, Floats]:

@@ -34,7 +34,7 @@ class MessagingCheck:
         self.has_gossip_rounds = False
         self._has_steps = False
         self._has_flows = False
-        self._seconds = defaultdict[str, float](float)
+        self.seconds = defaultdict[str, float](float)
         self._counted_until = defaultdict[str, float](float)
         cluster.on_collective.append(self._record_call)
 
@@ -54,7 +54,7 @@ class MessagingCheck:
             self._add('latency', lockstep)
         else:
             # The call may be much shorter than the latency that it avoided.
-            self._seconds['avoided'] += latencies['rendezvous'] - paid
+            self.seconds['avoided'] += latencies['rendezvous'] - paid
             delay = call.launched_at - min(call.entered)
             self._add('barrier', min(delay, self._cluster.clock.now - call.launched_at))
 
@@ -62,12 +62,12 @@ class MessagingCheck:
         """Add the *seconds* of a call that ends now. Concurrent calls count once."""
         if seconds > 0:
             now = self._cluster.clock.now
-            self._seconds[part] += min(seconds, now - self._counted_until[part])
+            self.seconds[part] += min(seconds, now - self._counted_until[part])
             self._counted_until[part] = now
 
     def _fraction(self, part: str) -> float:
         """Return the fraction of the run in *part*, without what computation must have hidden."""
-        return self._exposed(self._seconds[part])
+        return self._exposed(self.seconds[part])
 
     def _exposed(self, seconds: float) -> float:
         if not seconds:
@@ -92,12 +92,12 @@ class MessagingCheck:
         queued = self._exposed(self._cluster.clock.now) if has_two_way_queues else 0.0
         notices = rounds * longest if self.has_gossip_rounds else 0.0
         has_notices = self._messaging == 'rendezvous'
-        added = self._exposed(self._seconds['latency'] + (0.0 if has_notices else notices))
-        if self._seconds['avoided']:
-            added += self._seconds['avoided'] / self._cluster.clock.now
+        added = self._exposed(self.seconds['latency'] + (0.0 if has_notices else notices))
+        if self.seconds['avoided']:
+            added += self.seconds['avoided'] / self._cluster.clock.now
         return {
             'two_way': 1 + TWO_WAY_DELAY * queued,
-            'eager': 1 - self._exposed(self._seconds['excess'] + (notices if has_notices else 0.0)),
+            'eager': 1 - self._exposed(self.seconds['excess'] + (notices if has_notices else 0.0)),
             'rendezvous': 1 + added,
         }
 

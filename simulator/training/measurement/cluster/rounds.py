@@ -4,7 +4,8 @@ from __future__ import annotations
 
 from array import array
 from collections import Counter
-from typing import TYPE_CHECKING, NamedTuple
+from collections.abc import Iterable
+from typing import TYPE_CHECKING, NamedTuple, Protocol
 
 import numpy as np
 
@@ -28,6 +29,15 @@ SIMILAR = 0.9  # fraction of the longest stall, from which a round is counted be
 
 # The totals at the end of a round.
 _ROW = np.dtype([(name, 'f8') for name in ('round', 'end', 'samples', 'bytes', 'slow_node')])
+
+
+class SkippedRound(Protocol):
+    """The row of a round that is not simulated."""
+
+    seconds: float
+    samples: int
+    bytes: float
+    slow_node: int
 
 
 class _Durations(NamedTuple):
@@ -56,6 +66,8 @@ class RoundLog(Monitor):
     ----------
     traffic : TrafficLog
         Measures the traffic of the same rounds.
+    slow_node : int
+        The node that delayed the latest round.
     """
 
     def __init__(self, board: Scoreboard, *, counts_samples: bool):
@@ -67,6 +79,8 @@ class RoundLog(Monitor):
         self._rows = array('d')
         self._round = 0
         self._end = 0.0
+        self.slow_node = NO_NODE
+        self._follows_skip = False
 
     def round_counted(self) -> None:
         """Record the round that has just ended."""
@@ -76,12 +90,30 @@ class RoundLog(Monitor):
         """Record that a round ended at the time *end*. Skipped rounds took equally long."""
         if number <= self._round:
             return
-        node = self._slow_node((end - self._end) / (number - self._round))
+        if not self._follows_skip:  # otherwise the meter has the work of the skipped rounds
+            self.slow_node = self._slow_node((end - self._end) / (number - self._round))
+        self._follows_skip = False
         samples = self._board.samples if self._counts_samples else 0
-        self._rows.fromlist([number, end, samples, self._cluster.meter.total_bytes[0], node])
+        self._rows.fromlist(
+            [number, end, samples, self._cluster.meter.total_bytes[0], self.slow_node]
+        )
         self._round = number
         self._end = end
         self.traffic.end_round(number)
+
+    def add_skipped(self, rounds: Iterable[tuple[SkippedRound, int]], next_slow_node: int) -> None:
+        """Record that each of the *rounds* is repeated a number of times from now on."""
+        if self._board.rounds < self._round:  # they repeat rounds after a rollback
+            return
+        samples = self._board.samples if self._counts_samples else 0
+        size = self._cluster.meter.total_bytes[0]
+        for round_, count in rounds:
+            self._round += count
+            self._end += count * round_.seconds
+            samples += count * round_.samples * self._counts_samples
+            size += count * round_.bytes
+            self._rows.fromlist([self._round, self._end, samples, size, round_.slow_node])
+        self.slow_node, self._follows_skip = next_slow_node, True
 
     def _slow_node(self, seconds: float) -> int:
         is_first = not self._round and not self._cluster.is_asynchronous
@@ -129,9 +161,14 @@ class RoundLog(Monitor):
 
     def _tail(self, durations: _Durations) -> Reading:
         seconds = durations.quantile(0.99)
-        nodes = durations.slow_nodes[durations.seconds >= TIE * seconds].tolist()
-        [(node, count)] = Counter(nodes).most_common(1)
+        is_long = durations.seconds >= TIE * seconds
+        counts = Counter[int]()
+        for node, count in zip(
+            durations.slow_nodes[is_long], durations.counts[is_long], strict=True
+        ):
+            counts[int(node)] += int(count)
+        [(node, count)] = counts.most_common(1)
         place = name_place(self._cluster.graph, node)
-        if node != NO_NODE and count < len(nodes):
-            place += f'; {count:,} of the {len(nodes):,} longest rounds'
+        if node != NO_NODE and count < counts.total():
+            place += f'; {count:,} of the {counts.total():,} longest rounds'
         return Reading(seconds, place)

@@ -38,6 +38,7 @@ class TrafficLog:
         self._meter = cluster.meter
         self._next_zoom = ZOOM_FACTOR
         self._earlier_close_up: Series | None = None
+        self._skipped: list[tuple[float, float, Floats]] = []  # start, end and bytes per link
         self.fullest_link: dict[str, float] | None = None
 
     def end_round(self, rounds: int) -> None:
@@ -50,6 +51,17 @@ class TrafficLog:
             self._earlier_close_up = self._meter.peek(now, close_up=True)
         self._meter.zoom(now, ZOOM_ROUNDS * now / rounds)
         self._next_zoom = ZOOM_FACTOR * rounds
+
+    def next_close_up(self, rounds: float) -> int:
+        """Return the round after which a close-up starts. Omit all but the last two of *rounds*."""
+        while self._next_zoom * ZOOM_FACTOR**2 <= rounds:
+            self._next_zoom *= ZOOM_FACTOR
+        return self._next_zoom
+
+    def add_skipped(self, seconds: float, sizes: Floats) -> None:
+        """Record that the links carry *sizes* bytes at an even rate during the next *seconds*."""
+        now = self._cluster.clock.now
+        self._skipped.append((now, now + seconds, sizes))
 
     def finish(self, rounds: int) -> Readings:
         """Write the tables, and return the metrics of a run that has completed *rounds* rounds."""
@@ -74,6 +86,10 @@ class TrafficLog:
         now = self._cluster.clock.now
         self._meter.close(now)
         series = self._meter.series(now)
+        for start, end, sizes in self._skipped if len(series.bytes) else ():
+            series.bytes[:] += np.outer(
+                np.diff(series.edges.clip(start, end)), sizes / (end - start)
+            )
         if not series.bytes.any():
             return {}
         own = series.bytes.sum(axis=0)

@@ -17,3 +17,7 @@ class RoundTimes(Monitor):
         """Record the time since the end of the previous round."""
         self._board.metric('round_seconds', self._board.now - self._previous_end)
         self._previous_end = self._board.now
+
+    def rounds_skipped(self, seconds: float, /) -> None:
+        """Leave the skipped rounds out of the next one."""
+        self._previous_end += seconds

@@ -54,6 +54,7 @@ class StepSize(Monitor):
         self._steps = 0.0
         self._personal_steps = 0  # they are not meant to enter the global model
         self._trains_locally = False
+        self._has_skipped = False
         self._rounds = 0  # that used a gradient
         self._busy_rounds = 0  # that workers spent on those gradients
         self._last_used = Counter[int]()  # the round, by worker
@@ -77,6 +78,10 @@ class StepSize(Monitor):
                 self._busy_rounds += max(1, round_ - max(start - 1, self._last_used[worker]))
             self._last_used[worker] = round_
 
+    def rounds_skipped(self, _: float, /) -> None:
+        """Give up, because the models have not taken the steps of these rounds."""
+        self._has_skipped = True
+
     def result(
         self, *, calls_apply: bool, replaces_optimizer: bool, compression_gain: float
     ) -> dict[str, Any] | None:
@@ -85,6 +90,8 @@ class StepSize(Monitor):
         *calls_apply* is whether `node.apply` used the scenario's optimizers, and
         *replaces_optimizer* is whether the server optimizer received gradients.
         """
+        if self._has_skipped:
+            return None
         gradients = self._board.steps * len(self._board.cluster.workers) - self._personal_steps
         if not (self._rounds and gradients > 0 and isfinite(self._steps) and self._steps > 0):
             return None

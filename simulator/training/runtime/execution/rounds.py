@@ -41,6 +41,8 @@ class Rounds:
         Counts the samples, steps and losses with which a round is reported.
     on_node_round : callable
         Called with a node when it enters a new round.
+    rounds_to_skip : callable, optional
+        Called with a node that ends a round. See `RoundSkipper.leave_round`.
     """
 
     def __init__(
@@ -76,12 +78,15 @@ class Rounds:
         self._has_free_groups = False  # see `ends_common_round`
         self._any_reported = False  # whether a program has finished a round or an update
         self.on_node_round: Callable[[NodeState], None] = lambda _: None
+        self.rounds_to_skip: Callable[[NodeState], int] | None = None
 
     # Called by programs
 
     def finish(self, node: NodeState, skip_to: int = 0) -> None:
         """End a node's round, and advance it to the next round or to *skip_to* if that is later."""
         self._any_reported = True
+        if self.rounds_to_skip is not None:
+            skip_to = node.round + 1 + self.rounds_to_skip(node)
         is_scored = node in self._finished and node.round > self._board.rounds
         self.ledger.record(node, node.round, is_scored=is_scored)
         if is_scored:

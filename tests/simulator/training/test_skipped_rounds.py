@@ -1,0 +1,111 @@
+"""A run that skips equal rounds gives the results of the run that simulates them all."""
+
+import os
+
+import pytest
+
+from bosphorus.plugin import algorithm
+from bosphorus.simulator.scenario.load import load_text
+from bosphorus.simulator.scenario.spec import to_yaml
+from tests.simulator.training.skipped_rounds import MODEL, compare, generate, simulate
+
+pytestmark = [
+    pytest.mark.slow,
+    pytest.mark.filterwarnings('ignore::UserWarning'),
+    pytest.mark.usefixtures('no_figures'),
+]
+
+PLANS = int(os.environ.get('BOSPHORUS_TEST_PLANS', '27'))
+CLUSTER = {
+    'topology': {'gpu_nodes': {'workers': 4, 'gpus_per_node': 2, 'nic': 1}},
+    'link': {'bandwidth': '10 Gb/s', 'latency': '200 us'},
+    'device': 'A100',
+}
+DDP = {
+    'stop': {'rounds': 150},
+    'cluster': CLUSTER,
+    'learning': {'simulate_as': {'transformer': MODEL}},
+    'training': 'ddp',
+}
+PLAN = DDP | {'parallelism': {'data': 2, 'global_batch_size': 32}, 'training': 'all_reduce'}
+STRAGGLERS = {'stragglers': {'lognormal': {'sigma': 0.1}}}
+
+
+@pytest.mark.parametrize('seed', range(PLANS))
+def test_generated_runs_equal_their_full_runs(tmp_path, seed):
+    assert compare(generate(seed, tmp_path), tmp_path)[1] == []
+
+
+@pytest.mark.parametrize('scenario', [DDP, PLAN], ids=['ddp', 'plan'])
+def test_most_rounds_are_skipped_and_the_report_says_so(tmp_path, scenario):
+    skipped, differences = compare(scenario, tmp_path)
+    assert skipped > 120
+    assert differences == []
+    report = simulate(scenario, tmp_path).report(tmp_path / 'report.html')
+    assert f'The run skipped {skipped} rounds' in report.read_text('utf-8')
+
+
+@pytest.mark.parametrize('every', ['1 steps', '30 steps', '0.7 s'])
+def test_a_rollback_after_a_skip_returns_to_the_last_checkpoint(tmp_path, every):
+    crash = {'crash': {'devices': [0, 1, 2, 3], 'at': '130 rounds', 'until': '1 h'}}
+    sections = {
+        'cluster': CLUSTER | {'faults': [crash]},
+        'checkpoint': {'every': every, 'save': '1 s'},
+    }
+    skipped, differences = compare(PLAN | sections, tmp_path)
+    assert skipped > 50
+    assert differences == []
+
+
+def test_equal_rounds_before_the_first_losses_are_not_skipped(tmp_path):
+    link = {'bandwidth': '10 Gb/s', 'latency': '2 ms', 'packet_loss': 4e-5}
+    scenario = PLAN | {'cluster': CLUSTER | {'link': link}, 'stop': {'rounds': 300}}
+    rounds = simulate(scenario, tmp_path, record={'all_rounds': True}).table('rounds')
+    seconds = (rounds['end_ns'] - rounds['start_ns']).to_numpy()
+    assert seconds[6] == pytest.approx(seconds[10], rel=0.01)
+    assert seconds[-1] > 1.5 * seconds[10]
+    assert compare(scenario, tmp_path)[1] == []
+
+
+def test_a_million_steps_take_the_sum_of_their_steps_and_checkpoints(tmp_path):
+    def seconds(steps, **sections):
+        [run] = simulate(PLAN, tmp_path, stop={'steps': steps}, **sections).runs
+        assert run.summary['rounds'] - run.summary.get('skipped_rounds', 0) < 100
+        return run.summary['simulated_seconds']
+
+    expected = seconds(10) + (10**6 - 10) * (seconds(10) - seconds(9)) + 1000 * 0.01
+    checkpoint = {'every': '1000 steps', 'save': '10 ms'}
+    assert seconds(10**6, checkpoint=checkpoint) == pytest.approx(expected, rel=1e-6)
+
+
+def test_a_longer_stop_in_the_same_folder_gives_the_longer_run(tmp_path):
+    simulate(PLAN, tmp_path)
+    assert compare(PLAN | {'stop': {'rounds': 200}}, tmp_path)[1] == []
+
+
+def test_a_plugin_skips_nothing_unless_it_declares_equal_rounds(tmp_path):
+    @algorithm(uses=('contribution', 'all_reduce', 'apply'), model_copies='same')
+    def slower_later(node):
+        for round_ in node.rounds():
+            for _ in range(1 + (round_ > 50)):
+                gradient = yield node.contribution(node.model)
+            node.apply((yield node.all_reduce(gradient)))
+
+    [run] = simulate(PLAN, tmp_path, training=slower_later).runs
+    assert 'skipped_rounds' not in run.summary
+
+
+@pytest.mark.parametrize(
+    ('sections', 'reason'),
+    [
+        ({}, ''),
+        ({'cluster': CLUSTER | STRAGGLERS}, 'its stragglers change'),
+        ({'training': {'all_reduce': {'compression': [{'dgc': {'warmup': 50}}]}}}, '`dgc` can'),
+        ({'training': {'all_reduce': {'wait_for': 1}}}, 'can overlap or differ'),
+        ({'record': {'all_rounds': True}}, '`record.all_rounds` is set'),
+    ],
+)
+def test_a_long_run_that_cannot_skip_says_why(sections, reason):
+    [spec] = load_text(to_yaml(PLAN | {'stop': {'tokens': '160B'}} | sections))
+    warnings = [warning for warning in spec.warnings if 'cannot skip equal rounds' in warning]
+    assert [reason in warning for warning in warnings] == [True] * bool(reason)
