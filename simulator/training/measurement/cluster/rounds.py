@@ -106,7 +106,7 @@ class RoundLog(Monitor):
         if self._board.rounds < self._round:  # they repeat rounds after a rollback
             return
         samples = self._board.samples if self._counts_samples else 0
-        size = self._cluster.meter.total_bytes[0]
+        size = float(self._cluster.meter.total_bytes[0])
         for round_, count in rounds:
             self._round += count
             self._end += count * round_.seconds
