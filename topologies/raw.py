@@ -14,6 +14,13 @@ from bosphorus.simulator.files.names import compose_accents
 MAX_BYTES = 200_000_000  # of a file that a reader accepts
 
 
+class Period(NamedTuple):
+    """The seconds between which a contact lasts."""
+
+    start: float
+    end: float
+
+
 class RawEdge(NamedTuple):
     """An edge as written in a file.
 
@@ -24,12 +31,15 @@ class RawEdge(NamedTuple):
     attributes : mapping
     place : str
         Its location, for messages.
+    period : Period, optional
+        When it is up, if it is a contact.
     """
 
     source: Hashable
     target: Hashable
     attributes: Mapping[str, Any]
     place: str
+    period: Period | None = None
 
 
 class RawProfile(NamedTuple):

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from collections import defaultdict
 from collections.abc import Iterator, Mapping
 from contextlib import contextmanager, suppress
 from contextvars import ContextVar
@@ -156,6 +157,7 @@ def build_network(cluster: Cluster, graph: nx.Graph[int], seeds: Seeds) -> Netwo
         latency=sample_values(link.latency, seeds.stream('latency'), edges),
         loss=sample_values(link.message_loss, seeds.stream('loss'), edges),
     )
+    replaced = defaultdict[str, list[int]](list)  # by quantity: the links that the scenario sets
     if link.upload is not None:
         uplinks = uplinks_of(network)
         rates = sample_values(link.upload, seeds.stream('upload'), len(uplinks))
@@ -163,6 +165,7 @@ def build_network(cluster: Cluster, graph: nx.Graph[int], seeds: Seeds) -> Netwo
             rates = rates * [network.attributes.get(k // 2, {}).get('scale', 1) for k in uplinks]
         is_default = network.source[uplinks] >= graph.graph.get('hosts_with_upload', 0)
         network.bandwidth[uplinks[is_default]] = rates[is_default]
+        replaced['bandwidth'] += uplinks[is_default].tolist()
     columns = {
         'bandwidth': network.bandwidth,
         'latency': network.latency,
@@ -178,13 +181,16 @@ def build_network(cluster: Cluster, graph: nx.Graph[int], seeds: Seeds) -> Netwo
                 column = quantity.removeprefix('message_')
                 rng = seeds.stream('override', link=name, quantity=column)
                 columns[quantity][chosen] = sample_values(value, rng, len(chosen))
+                replaced[quantity].extend(chosen)
     traced = traced_bandwidths(cluster, graph, network)
     network.bandwidth[[*traced]] = [*traced.values()]
+    replaced['bandwidth'] += traced
     network = replace(network, given_bandwidth=network.bandwidth.copy())
     if cluster.scale is not None:
         scaled = links_between_machines(network)
         network.bandwidth[scaled] *= cluster.scale.bandwidth
         network.latency[scaled] *= cluster.scale.latency
+    _adjust_contacts(cluster, network, replaced)
     if cluster.in_network_reduction:
         network = replace(network, summing_switches=find_summing_switches(network))
     between = _measured_rdma_efficiency(cluster)
@@ -200,6 +206,18 @@ def build_network(cluster: Cluster, graph: nx.Graph[int], seeds: Seeds) -> Netwo
         measured_efficiency=between,
         measured_intra_node_efficiency=within,
     )
+
+
+def _adjust_contacts(cluster: Cluster, network: Network, replaced: Mapping[str, list[int]]) -> None:
+    """Apply `scale` to the contacts, and drop their values on links that the scenario sets."""
+    if (contacts := network.contacts) is None:
+        return
+    links = contacts['link']
+    contacts['bandwidth'][np.isin(links, replaced['bandwidth'])] = np.nan  # `Condition` scales it
+    if cluster.scale is not None:
+        contacts['latency'] *= cluster.scale.latency
+    is_replaced = np.isin(links, replaced['latency'])
+    contacts['latency'][is_replaced] = network.latency[links[is_replaced]]
 
 
 def traced_bandwidths(cluster: Cluster, graph: nx.Graph[int], network: Network) -> dict[int, float]:

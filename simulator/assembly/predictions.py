@@ -30,6 +30,8 @@ def predict_metrics(scenario: Scenario, info: RunInfo | None = None) -> dict[str
     if scenario.cluster.worker_per_node:  # the closed forms omit the sums within nodes
         omitted = {*_TRAFFIC, *_TIMES, 'busy_seconds'}
         predictions = {name: value for name, value in predictions.items() if name not in omitted}
+    if info.network is not None and info.network.contacts is not None:  # they omit its waits
+        predictions = {name: value for name, value in predictions.items() if name not in _TIMES}
     if scenario.parallelism:  # the closed forms omit the traffic within workers
         predictions.pop('bytes', None)
     if _attack_changes_traffic(scenario):

@@ -42,8 +42,8 @@ def _cluster_obstacles(scenario: Scenario, info: RunInfo) -> Iterator[str]:
     is_constant = cluster.stragglers.properties.is_constant
     if not (is_constant(**cluster.stragglers.options) if callable(is_constant) else is_constant):
         yield 'its stragglers change from step to step'
-    if info.graph is not None and info.graph.graph.get('profiles'):
-        yield 'the profiles of its topology change speeds over time'
+    if info.graph is not None and info.graph.graph.keys() & {'profiles', 'contacts'}:
+        yield 'the profiles or contacts of its topology change speeds over time'
     if info.graph is not None and info.graph.graph.get('input_samples_per_second'):
         yield 'the data loaders work ahead of the rounds'
     if cluster.link.jitter is not None or cluster.sharing_spread:

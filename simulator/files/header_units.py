@@ -9,7 +9,8 @@ from bosphorus.simulator.files.names import column_key
 from bosphorus.simulator.files.numbers import is_number
 from bosphorus.simulator.files.table import Table
 
-UNIT_IN_HEADER = re.compile(r'(?P<name>.+?)\s*[(\[](?P<unit>[^()\[\]]+)[)\]]')
+# East Asian keyboards type the brackets in full width.
+UNIT_IN_HEADER = re.compile(r'(?P<name>.+?)\s*[(\[\uff08](?P<unit>[^()\[\]]+)[)\]\uff09]')
 
 
 def take_header_units(table: Table, names: Iterable[str]) -> dict[str, str]:

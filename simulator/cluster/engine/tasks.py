@@ -7,6 +7,7 @@ from typing import Literal, NamedTuple
 # These mirror `kernel.words`, which imports numba and whose NumPy scalars are slow to pass.
 TRANSFER, COMPUTATION, RENDEZVOUS, MESSAGE = 0, 1, 4, 5
 WATCH, RELIABLE, REDUCE, WATCH_DEPARTURE = 1, 2, 4, 8
+WAIT_NEVER, WAIT_AFTER_FAILURE, WAIT_ALWAYS = 0, 1, 2
 DEPARTURES = 1 << 61
 GATES = 1 << 62
 Kind = Literal['done', 'gate', 'lost', 'gone']

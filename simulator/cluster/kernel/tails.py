@@ -14,7 +14,6 @@ tail, which saves an event per flow.
 from __future__ import annotations
 
 from bosphorus.simulator.cluster.kernel.arrays import (
-    cargo_of,
     lanes_of,
     links_of,
     path_of,
@@ -68,7 +67,7 @@ def choose_tail(w, s):
 
     A lane keeps its tail while it has messages in flight, so that they also arrive in order.
     """
-    route = routes_of(w)[cargo_of(w)[s].place]
+    route = routes_of(w)[slots_of(w)[s].route]
     if not slots_of(w)[s].is_ordered:
         return tail_of_route(w, route, slots_of(w)[s].is_ordered)
     lane = lane_of(w, s)

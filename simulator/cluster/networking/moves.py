@@ -37,9 +37,10 @@ class Moves:
             self._detours[key] = table.add_detour(route, links, latency)
         return self._detours[key]
 
-    def move(self, routes: NDArray[np.int64], chosen: NDArray[np.int64], time: float) -> None:
+    def move(
+        self, routes: NDArray[np.int64], chosen: NDArray[np.int64], now: float, time: float
+    ) -> None:
         """Let the transfers of *routes* take *chosen* from *time* on."""
-        now = self._clock.now
         changes = chosen != self._fabric.settled_routes[routes]
         routes, chosen = routes[changes], chosen[changes]
         for route, detour in zip(routes.tolist(), chosen.tolist(), strict=True):

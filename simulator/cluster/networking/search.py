@@ -28,6 +28,8 @@ class RouteSearch:
     ----------
     root : int array, shape (nodes,)
         The node at which the search for each source starts. Sources with equal roots share it.
+    is_open : bool array, shape (links,)
+        Change it with `set_open`.
 
     Examples
     --------
@@ -46,7 +48,7 @@ class RouteSearch:
         costs = np.ones(len(links)) if network.routes_by_hops else network.latency
         self._unit = 10 ** np.ceil(np.log10(max(costs.sum(), 1e3))) / 1e15
         self._lengths = self._length_of(costs)
-        self._is_open = np.ones(len(links), np.bool_)
+        self.is_open = np.ones(len(links), np.bool_)
         self._arc_of_link = np.empty_like(links)
         self._arc_of_link[links] = np.arange(len(links))
         self._arcs = arcs = np.empty(len(links), ARC)
@@ -67,10 +69,15 @@ class RouteSearch:
     def set_open(self, links: ArrayLike, *, is_open: ArrayLike) -> None:
         """Set whether routes may take each of the *links*."""
         links = np.asarray(links, np.int64)
-        self._is_open[links] = is_open
+        self.is_open[links] = is_open
         lengths = np.where(is_open, self._lengths[links], paths.FAR)
         self._arcs['length'][self._arc_of_link[links]] = lengths
         self._arcs['length_back'][self._arc_of_link[links ^ 1]] = lengths
+
+    def set_latencies(self, links: list[int], latencies: list[float]) -> None:
+        """Change the latencies of *links*."""
+        self._lengths[links] = self._length_of(np.array(latencies))
+        self.set_open(links, is_open=self.is_open[links])
 
     def trace(
         self,
@@ -106,9 +113,10 @@ class RouteSearch:
             for index in order[:done].tolist():
                 _, first, hops, *_ = routes.item(index)
                 links = path[first : first + hops]
-                if self._is_open[links].all():  # the search starts behind a source's only link
+                if self.is_open[links].all():  # the search starts behind a source's only link
                     yield index, links
             order = order[max(done, 1) :]  # it stops at once only at a pair without a route
 
     def _length_of(self, costs: NDArray[np.float64]) -> Integers:
-        return np.rint(costs / self._unit).astype(np.int64) * _HOPS + 1
+        units: Integers = np.rint(costs / self._unit).astype(np.int64)
+        return units * _HOPS + 1

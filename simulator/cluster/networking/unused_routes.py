@@ -31,9 +31,9 @@ class UnusedRoutes:
         self._is_down = np.zeros(len(network.source), np.bool_)
         self._links_up = np.diff(network.first)  # by the node that they leave
         self._checked_at = 0.0
-        # Otherwise, switches take any route that is up.
+        # Otherwise, messages take any route that is up.
         has_fixed_routes = network.fixed is not None or (self._links_up[: network.hosts] > 1).any()
-        if has_fixed_routes and not network.is_tree:
+        if has_fixed_routes and not network.is_tree and network.contacts is None:
             self._fabric.on_link_change.append(self._link_changed)
 
     def check(self) -> None:

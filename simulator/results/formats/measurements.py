@@ -39,6 +39,7 @@ ADDED: Final = {
     'client_seconds_to_client_target': 12,
     'wasted_time_share': 12,
     'links.lowest_bps': 13,
+    'contacts': 14,
 }
 """The first format that has a table, a ``table.column``, or a metric or other key of the summary.
 

@@ -41,7 +41,8 @@ def check_last_round(experiment: Experiment) -> None:
         diagnosis = experiment.cluster.diagnosis()
         blocker = _describe_blocker(board)
         outcome = _continue_round(experiment) if board.can_continue else 'unknown'
-    if outcome == 'stalled':
+    awaits_contact = len(experiment.cluster.fabric.routes_awaiting_contacts()) > 0
+    if outcome == 'stalled' and not awaits_contact:  # the plan need not reach beyond the run
         raise StalledError(diagnosis)
     if blocker:
         warn(
@@ -86,6 +87,8 @@ def _describe_blocker(board: Scoreboard) -> str:
             '`deadline` well below this wait. The `timeout` of a collective covers only crashes.'
         )
         return f'The nodes were waiting: {"; ".join(outages)}. {remedy}'
+    if cluster.contacts is not None and (cause := next(cluster.contacts.stall_causes(), '')):
+        return cause
     if pairs := cluster.fabric.retransmitting():
         source, target = pairs[0]
         return (

@@ -36,6 +36,7 @@ def test_tables_have_the_documented_columns():
         'capacity_bytes other_bytes lowest_bps',
         'routes': 'source target hop link',
         'reroutes': 'time_ns source target hop link',
+        'contacts': 'link source target start_ns end_ns bandwidth_bps latency_ns',
         'nodes': 'node kind role x y name',
         'updates': 'node first_round last_round received used attacking attacking_used',
         'confusion': 'label predicted samples',

@@ -32,6 +32,12 @@ def check_requirements(scenario: Scenario, graph: nx.Graph[int]) -> Iterator[Vio
             'use {profile: FILE} with a file from `bosphorus calibrate`.'
         )
         yield Violation(('cluster', 'device'), message, at_key=True)
+    if 'contacts' in graph.graph:
+        message = (
+            '`parallelism` times the traffic within a worker on links that are always up, so it '
+            'cannot follow a contact plan. Remove the columns `start` and `end`, or `parallelism`.'
+        )
+        yield Violation(('cluster', 'topology'), message, at_key=True)
     gpus = nodes_with(graph, 'worker')
     if gpus != list(range(len(gpus))):
         message = (
