@@ -160,7 +160,7 @@ clean:
 # The trackers' writers and the ResNet import optional libraries, and have no examples.
 .doctest: .kernel
 	$(BIN)/pytest --doctest-modules --ignore-glob='*/tracking/to_*.py' \
-		--ignore bosphorus/simulator/learning/torch_backend/resnet.py bosphorus
+		--ignore bosphorus/simulator/learning/torch_backend/networks/resnet.py bosphorus
 
 # Dependencies. Each file records that one group of packages is installed.
 $(RUNS): pyproject.toml .ci/constraints.txt .ci/environment.py

@@ -12,8 +12,8 @@ from numpy.typing import NDArray
 from bosphorus.simulator.assembly.trained import Trained
 from bosphorus.simulator.assembly.weights import named_tensors, write_tensors
 from bosphorus.simulator.diagnostics.errors import DataError
-from bosphorus.simulator.learning.pretrained.source import ADAPTER_CONFIG
-from bosphorus.simulator.learning.torch_backend.detection import is_torch_model
+from bosphorus.simulator.learning.data.pretrained_source import ADAPTER_CONFIG
+from bosphorus.simulator.learning.detection import is_torch_model
 from bosphorus.simulator.recording.files import write_text
 from bosphorus.simulator.results.provenance import located_path
 from bosphorus.simulator.results.stored_paths import stored_path

@@ -23,7 +23,7 @@ from bosphorus.simulator.cluster.time_series import apply_profiles
 from bosphorus.simulator.diagnostics.errors import DataError, PluginError
 from bosphorus.simulator.keys.schema import Learning as LearningSection
 from bosphorus.simulator.learning import Learning, Optimizer
-from bosphorus.simulator.learning.torch_backend.detection import (
+from bosphorus.simulator.learning.detection import (
     is_torch_model,
     optimizer_for,
 )

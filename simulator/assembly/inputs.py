@@ -110,7 +110,7 @@ def companion_files(path: Path) -> list[Path]:
         return []
     from bosphorus.simulator.files.rank_files import rank_files
     from bosphorus.simulator.learning.data.huggingface_loading import dataset_files
-    from bosphorus.simulator.learning.pretrained.source import pretrained_files
+    from bosphorus.simulator.learning.data.pretrained_source import pretrained_files
 
     return [file for _, file in rank_files(path)] or dataset_files(path) or pretrained_files(path)
 

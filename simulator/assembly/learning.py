@@ -13,6 +13,7 @@ from bosphorus.simulator.keys.schema import Learning as Section
 from bosphorus.simulator.keys.sections.batches import batch_sizes
 from bosphorus.simulator.learning import Dataset, Learning, Model, Regularization
 from bosphorus.simulator.learning import regularization as regularization_
+from bosphorus.simulator.learning.detection import is_torch_model
 from bosphorus.simulator.learning.gradients.fresh_batches import CropAndFlip
 from bosphorus.simulator.learning.learning import deal
 from bosphorus.simulator.learning.models.network import Network, evaluate_in_threads
@@ -21,7 +22,6 @@ from bosphorus.simulator.learning.samples.augmentation import Augmentation
 from bosphorus.simulator.learning.samples.client_validation import with_validation_as_test
 from bosphorus.simulator.learning.samples.distillation import check_student, prepare_distillation
 from bosphorus.simulator.learning.samples.held_out import with_borrowers
-from bosphorus.simulator.learning.torch_backend.detection import is_torch_model
 from bosphorus.simulator.seeds import Seeds
 from bosphorus.simulator.training import Scale
 
@@ -126,7 +126,7 @@ def convert_to_backend(section: Section, model: Model) -> Model:
     """
     if section.backend == 'numpy':
         return model
-    from bosphorus.simulator.learning.torch_backend.network import by_torch
+    from bosphorus.simulator.learning.torch_backend.networks.network import by_torch
 
     return by_torch(model)
 

@@ -210,7 +210,7 @@ def _describe_run_without_data(spec: RunSpec) -> dict[str, Any]:
 
 def _module_path(spec: RunSpec, model: object) -> str | None:
     """Say whether the built-in kernels or PyTorch train a user's module, and why."""
-    from bosphorus.simulator.learning.torch_backend.detection import is_torch_model
+    from bosphorus.simulator.learning.detection import is_torch_model
 
     section = spec.scenario.learning
     if not (section and section.model.is_custom and is_torch_model(model)):

@@ -35,7 +35,7 @@ def sum_in_order(
     if weights is not None and len(weights) != len(vectors):
         raise ValueError(f'Expected {len(vectors)} weights, one per vector, found {len(weights)}.')
     if first.size >= COMPILED_FROM and suit_kernel(vectors):
-        from bosphorus.simulator.learning.kernels.updates import sum_weighted
+        from bosphorus.simulator.learning.models.kernels.updates import sum_weighted
 
         result = np.empty_like(first) if out is None else out
         factors = [1.0] * len(vectors) if weights is None else weights
@@ -69,7 +69,7 @@ def mean_by_chunk(
     Chunk k spans ``bounds[k]:bounds[k + 1]``, and adds the vectors with the indices ``orders[k]``
     from first to last. The vectors must pass `suit_mean_by_chunk`.
     """
-    from bosphorus.simulator.learning.kernels.updates import average_chunks
+    from bosphorus.simulator.learning.models.kernels.updates import average_chunks
 
     mean = np.empty_like(vectors[0])
     average_chunks(vectors, bounds, orders, divisor, mean)
@@ -91,7 +91,7 @@ def mean_in_float64(vectors: Sequence[Floats]) -> Floats:
     mean = np.empty_like(vectors[0])
     groups = [vectors[chunk] for chunk in chunks(len(vectors), mean.nbytes)]
     if mean.size >= COMPILED_FROM and suit_kernel(vectors):
-        from bosphorus.simulator.learning.kernels.updates import average_widened
+        from bosphorus.simulator.learning.models.kernels.updates import average_widened
 
         average_widened(vectors, len(groups[0]), mean)
         return mean

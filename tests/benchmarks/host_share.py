@@ -140,7 +140,7 @@ def measure(case, parameters=3e6):
     for library in (
         'torch._dynamo',
         'bosphorus.simulator.runner',
-        'bosphorus.simulator.learning.kernels.updates',
+        'bosphorus.simulator.learning.models.kernels.updates',
     ):
         import_module(library)
     yardstick = Yardstick(workers - attackers, width * (width + 76) + 10)

@@ -9,7 +9,7 @@ from bosphorus.simulator.learning.models import Task
 from bosphorus.simulator.learning.models.cnn import cnn
 from bosphorus.simulator.learning.models.mlp import mlp
 from bosphorus.simulator.learning.models.transformer import transformer
-from bosphorus.simulator.learning.torch_backend.network import by_torch
+from bosphorus.simulator.learning.torch_backend.networks.network import by_torch
 from tests.benchmarks.timing import print_ratio
 
 torch = pytest.importorskip('torch')

@@ -4,8 +4,8 @@ import numpy as np
 import pytest
 
 from bosphorus.simulator.learning import Task
-from bosphorus.simulator.learning.kernels.layer_fusion import fuse_layers
 from bosphorus.simulator.learning.models.cnn import cnn
+from bosphorus.simulator.learning.models.kernels.layer_fusion import fuse_layers
 from bosphorus.simulator.learning.models.layer import Context, sequence
 from bosphorus.simulator.learning.models.presets import fedavg_cnn, lenet
 from tests.benchmarks.synthetic import CIFAR, MNIST

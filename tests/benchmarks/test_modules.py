@@ -13,8 +13,8 @@ from bosphorus.simulator.learning.data import Samples
 from bosphorus.simulator.learning.gradients import requests
 from bosphorus.simulator.learning.gradients.pool import GradientPool
 from bosphorus.simulator.learning.optimizers.descent import sgd
-from bosphorus.simulator.learning.torch_backend.inputs import TrainingData, training_on
 from bosphorus.simulator.learning.torch_backend.model import build_plugin_model
+from bosphorus.simulator.learning.torch_backend.preparation.inputs import TrainingData, training_on
 from tests.benchmarks.timing import LoopTimer, RoundTimer, Runs, print_ratio, time_in_turns
 
 torch = pytest.importorskip('torch')

@@ -14,7 +14,7 @@ from scipy.ndimage import zoom
 from sklearn.datasets import load_digits
 
 from bosphorus import run
-from bosphorus.simulator.learning.torch_backend.seeding import seeded
+from bosphorus.simulator.host.seeding import seeded
 from tests.benchmarks.timing import cpu_seconds, print_ratio
 
 torch = pytest.importorskip('torch', reason='`make bench` installs it')

@@ -15,9 +15,9 @@ from bosphorus.simulator.learning.data.corpus import MARKS
 from bosphorus.simulator.learning.data.dataset import Dataset, Samples
 from bosphorus.simulator.learning.data.downloads import Download, Source, read_files
 from bosphorus.simulator.learning.data.files import digest
+from bosphorus.simulator.learning.data.pretrained_source import Source as Pretrained
 from bosphorus.simulator.learning.data.sequences import sequences
-from bosphorus.simulator.learning.pretrained.source import Source as Pretrained
-from bosphorus.simulator.learning.pretrained.tokenizer import Tokenizer
+from bosphorus.simulator.learning.data.tokenizer import Tokenizer
 from bosphorus.simulator.learning.task import NONE, Task
 from bosphorus.simulator.registry import DataProperties
 from bosphorus.simulator.units import InputFile

@@ -38,10 +38,10 @@ from bosphorus.simulator.learning.data.dataset import (
 )
 from bosphorus.simulator.learning.data.joined_tables import JoinedTables, for_each_file
 from bosphorus.simulator.learning.data.joined_texts import JoinedTexts
+from bosphorus.simulator.learning.data.pretrained_source import Source
 from bosphorus.simulator.learning.data.targets import Kind, read_targets, reject_hidden
 from bosphorus.simulator.learning.data.text_rows import TextKind, check_text_options, tokenize_rows
-from bosphorus.simulator.learning.pretrained.source import Source
-from bosphorus.simulator.learning.pretrained.tokenizer import Tokenizer
+from bosphorus.simulator.learning.data.tokenizer import Tokenizer
 from bosphorus.simulator.registry import DataProperties
 from bosphorus.simulator.units import FileName
 

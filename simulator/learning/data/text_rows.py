@@ -21,10 +21,10 @@ from bosphorus.simulator.learning.data.dataset import (
     held_out,
 )
 from bosphorus.simulator.learning.data.default_split import TEST_EVERY
+from bosphorus.simulator.learning.data.pretrained_source import Source
 from bosphorus.simulator.learning.data.sequences import sequences
 from bosphorus.simulator.learning.data.targets import Kind, read_targets, reject_hidden
-from bosphorus.simulator.learning.pretrained.source import Source
-from bosphorus.simulator.learning.pretrained.tokenizer import Tokenizer, pad_rows
+from bosphorus.simulator.learning.data.tokenizer import Tokenizer, pad_rows
 from bosphorus.simulator.learning.task import NONE, Task
 
 TextKind = Literal['classes', 'values', 'response']

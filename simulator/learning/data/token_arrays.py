@@ -14,8 +14,8 @@ from bosphorus.simulator.learning.data.on_demand import IGNORE_INDEX, SampleSour
 from bosphorus.simulator.learning.data.sample_forms import PairForm, ValueForm
 from bosphorus.simulator.learning.data.sequences import sequences
 from bosphorus.simulator.learning.data.window_split import count_overlapping, split_blocks
-from bosphorus.simulator.learning.samples.virtual_arrays import warn_of_growing_memory
 from bosphorus.simulator.learning.task import NONE, Task
+from bosphorus.simulator.learning.virtual_arrays import warn_of_growing_memory
 from bosphorus.simulator.units import format_bytes
 
 MAX_STORED_BYTES = 2**28

@@ -17,6 +17,10 @@ from numpy.typing import NDArray
 
 from bosphorus.simulator.diagnostics.errors import DataError
 from bosphorus.simulator.files.mapped import is_mapped, mapped_view
+from bosphorus.simulator.host.seeding import (
+    generator_states,
+    preserved_generators,
+)
 from bosphorus.simulator.learning.arrays import freeze_array
 from bosphorus.simulator.learning.data.dataset import Dataset, Samples, fingerprint
 from bosphorus.simulator.learning.data.library_types import is_tensor
@@ -37,12 +41,8 @@ from bosphorus.simulator.learning.data.token_arrays import (
     are_token_splits,
 )
 from bosphorus.simulator.learning.data.window_split import token_vectors
-from bosphorus.simulator.learning.samples.virtual_arrays import index_range, spaced_positions
 from bosphorus.simulator.learning.task import NONE, Task
-from bosphorus.simulator.learning.torch_backend.seeding import (
-    generator_states,
-    preserved_generators,
-)
+from bosphorus.simulator.learning.virtual_arrays import index_range, spaced_positions
 
 MAX_SCANNED_TOKENS = 2**22
 """A training set with more tokens is not read before the run."""

@@ -12,10 +12,10 @@ import numpy as np
 from numpy.typing import NDArray
 
 from bosphorus.simulator.diagnostics.errors import DataError
+from bosphorus.simulator.host.seeding import seeded
 from bosphorus.simulator.learning.data.library_types import wrapped_datasets
 from bosphorus.simulator.learning.data.on_demand import SampleSource
-from bosphorus.simulator.learning.samples.virtual_arrays import joined_ranges, spaced_positions
-from bosphorus.simulator.learning.torch_backend.seeding import seeded
+from bosphorus.simulator.learning.virtual_arrays import joined_ranges, spaced_positions
 
 UNORDERED = -1
 """The overlap of windows that may share tokens with windows anywhere in their dataset."""

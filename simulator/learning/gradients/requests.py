@@ -37,7 +37,7 @@ from bosphorus.simulator.learning.samples.batches import Indices
 
 if TYPE_CHECKING:
     from bosphorus.simulator.learning.gradients.arguments import UserFunction
-    from bosphorus.simulator.learning.kernels.mlp import CompiledMlp
+    from bosphorus.simulator.learning.models.kernels.mlp import CompiledMlp
 
 AnyState = TypeVar('AnyState', bound=State)
 
@@ -354,7 +354,7 @@ def _allocate_outputs(request: GradientRequest) -> tuple[Floats, State]:
     """Return memory for the result of a request, and a writable copy of its optimizer state."""
     if request.optimizer is GRADIENT:  # it is written once, so aligning it costs more than it saves
         return np.empty(len(request.parameters), np.float32), request.state
-    from bosphorus.simulator.learning.kernels.jit import allocate_aligned, copy_aligned
+    from bosphorus.simulator.learning.models.kernels.jit import allocate_aligned, copy_aligned
 
     state = tuple(map(copy_aligned, request.state)) or request.state
     return allocate_aligned(len(request.parameters)), state

@@ -41,7 +41,7 @@ def embedding(tokens: int, steps: int, width: int, scale: float = 1.0) -> Layer:
     """
 
     def forward(weights: Views, samples: Floats, context: Context) -> tuple[Floats, Vjp]:
-        from bosphorus.simulator.learning.kernels import vector_operations
+        from bosphorus.simulator.learning.models.kernels import vector_operations
 
         rows = _table_indices(samples, tokens)
         is_present = samples >= 0

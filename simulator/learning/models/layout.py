@@ -11,8 +11,8 @@ from numpy.typing import NDArray
 from bosphorus.simulator.diagnostics.errors import DataError
 from bosphorus.simulator.diagnostics.notices import warn
 from bosphorus.simulator.learning.arrays import Floats, freeze_array
+from bosphorus.simulator.learning.detection import is_torch_model
 from bosphorus.simulator.learning.models import Model, Part
-from bosphorus.simulator.learning.torch_backend.detection import is_torch_model
 
 if TYPE_CHECKING:
     from bosphorus.simulator.learning.torch_backend.model import TorchModel

@@ -334,7 +334,7 @@ def _adam(lr: float, betas: tuple[float, float], eps: float, weight_decay: float
     def update(
         gradient: Floats, state: State, parameters: Floats, factor: float | Floats = 1.0
     ) -> tuple[Floats, State]:
-        from bosphorus.simulator.learning.kernels import vector_operations
+        from bosphorus.simulator.learning.models.kernels import vector_operations
 
         shape, size = parameters.shape, parameters.shape[-1]
         weights = _next_corrections(state[2:], betas)

@@ -7,7 +7,7 @@ from collections.abc import Callable
 import numpy as np
 from numpy.typing import NDArray
 
-from bosphorus.simulator.learning.samples.virtual_arrays import VirtualIndices, virtual_indices
+from bosphorus.simulator.learning.virtual_arrays import VirtualIndices, virtual_indices
 
 Indices = NDArray[np.intp]
 

@@ -12,7 +12,7 @@ from numpy.typing import NDArray
 from bosphorus.simulator.learning.data import Dataset
 from bosphorus.simulator.learning.data.on_demand import lazy_inputs
 from bosphorus.simulator.learning.samples.batches import Indices
-from bosphorus.simulator.learning.samples.virtual_arrays import spaced_positions, virtual_indices
+from bosphorus.simulator.learning.virtual_arrays import spaced_positions, virtual_indices
 
 SIGNIFICANCE = 1e-3  # the probability that IID groups are reported as different
 MAX_COLUMNS = 32  # of the inputs, and of the targets

@@ -9,10 +9,10 @@ import numpy as np
 
 from bosphorus.simulator.learning.arrays import DIVERGENCE, Floats, Integers
 from bosphorus.simulator.learning.data.dataset import Dataset, Samples
+from bosphorus.simulator.learning.detection import is_torch_model
 from bosphorus.simulator.learning.models.evaluation import labels_and_predictions
 from bosphorus.simulator.learning.models.model import Model
 from bosphorus.simulator.learning.scores.output_scores import forward_in_batches
-from bosphorus.simulator.learning.torch_backend.detection import is_torch_model
 
 MAX_CLASSES: Final = 1000
 

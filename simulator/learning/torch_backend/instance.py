@@ -13,7 +13,7 @@ from typing import Any
 
 from bosphorus.simulator.diagnostics.errors import DataError
 from bosphorus.simulator.learning.task import Task
-from bosphorus.simulator.learning.torch_backend.scoring.metric_forms import (
+from bosphorus.simulator.learning.torch_backend.basics.metric_forms import (
     is_metric_object,
     metrics_by_name,
     outputs_of,

@@ -9,8 +9,8 @@ import numpy as np
 
 from bosphorus.simulator.diagnostics.messages import Diagnostic
 from bosphorus.simulator.learning.arrays import DIVERGENCE, Floats
+from bosphorus.simulator.learning.detection import is_torch_model
 from bosphorus.simulator.learning.learning import Learning
-from bosphorus.simulator.learning.torch_backend.detection import is_torch_model
 from bosphorus.simulator.training.runtime.runtime import Runtime
 
 SAMPLES = 512  # estimate a mean to 4 % of a standard deviation

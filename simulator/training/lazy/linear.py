@@ -57,7 +57,7 @@ class LinearCombination:
         arrays = [operand for operand in operands if type(operand) is not float]
         if not suit_kernel(arrays):
             return _interpret(self.expression, operands)
-        from bosphorus.simulator.learning.kernels.linear import combine
+        from bosphorus.simulator.learning.models.kernels.linear import combine
 
         return combine(operands, *_compile(self.expression, len(operands)))
 
@@ -122,7 +122,7 @@ def _interpret(expression: Expression, operands: Sequence[Any]) -> Any:
 @lru_cache(maxsize=256)
 def _compile(root: Expression, operands: int) -> tuple[Integers, Floats]:
     """Return the instructions and weights with which `combine` evaluates an expression."""
-    from bosphorus.simulator.learning.kernels.linear import ADD, DIVIDE, MULTIPLY
+    from bosphorus.simulator.learning.models.kernels.linear import ADD, DIVIDE, MULTIPLY
 
     instructions = []
     weights = []

@@ -7,7 +7,7 @@ import numpy as np
 import torch
 from torch import nn
 
-from bosphorus.simulator.learning.torch_backend.resnet import build_resnet
+from bosphorus.simulator.learning.torch_backend.networks.resnet import build_resnet
 
 LR = 0.01
 MOMENTUM = 0.9

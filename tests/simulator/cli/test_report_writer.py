@@ -202,4 +202,7 @@ print(*sys.modules)
 """
     modules = {*run_python(code, tmp_path).split()}
     assert 'bosphorus.simulator.runner' in modules
-    assert not modules & {'scipy.special', 'bosphorus.simulator.learning.kernels.vector_operations'}
+    assert not modules & {
+        'scipy.special',
+        'bosphorus.simulator.learning.models.kernels.vector_operations',
+    }

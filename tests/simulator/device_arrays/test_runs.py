@@ -12,7 +12,7 @@ from bosphorus.plugin import algorithm
 from bosphorus.simulator.device_arrays import DeviceArray, DeviceMemory, rows
 from bosphorus.simulator.host.memory import collect_previous_run
 from bosphorus.simulator.learning import freeze_array
-from bosphorus.simulator.learning.torch_backend import device as transfers
+from bosphorus.simulator.learning.torch_backend.basics import device as transfers
 from bosphorus.simulator.registry.plugins import use_plugins
 from bosphorus.simulator.robust.aggregation.coordinatewise import median
 from tests.simulator.resume.conftest import assert_resumes, assert_same_results, digits

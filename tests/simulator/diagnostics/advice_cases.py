@@ -24,7 +24,7 @@ from bosphorus.simulator.cli import calibrate as calibrate_command
 from bosphorus.simulator.cluster.devices.presets import stack_profile
 from bosphorus.simulator.host import numba_internals
 from bosphorus.simulator.learning.data import downloads, huggingface_columns
-from bosphorus.simulator.learning.torch_backend.gpu_tasks import GpuTasks
+from bosphorus.simulator.learning.torch_backend.workers.gpu_tasks import GpuTasks
 from bosphorus.simulator.recording.folder import note
 from bosphorus.simulator.recording.store import STORE
 from bosphorus.simulator.registry import DATA
@@ -601,7 +601,7 @@ changed(
 @case('adjusted_model')
 def checkpoint_with_other_labels(followed):
     pytest.importorskip('transformers')
-    from bosphorus.simulator.learning.pretrained import model
+    from bosphorus.simulator.learning.torch_backend.networks import pretrained as model
 
     config = SimpleNamespace(id2label={0: 'bad', 1: 'good'}, label2id={})
     classes = ('bad', 'good') if followed else ('cat', 'dog')

@@ -11,7 +11,7 @@ from bosphorus.simulator.diagnostics.errors import DataError, ScenarioError
 from bosphorus.simulator.diagnostics.notices import collect_warnings
 from bosphorus.simulator.learning import Task
 from bosphorus.simulator.learning.data.downloads import NotDownloadedError, without_downloads
-from bosphorus.simulator.learning.pretrained.source import pretrained_files
+from bosphorus.simulator.learning.data.pretrained_source import pretrained_files
 from bosphorus.simulator.registry import DATA, MODELS
 from tests.simulator.learning.tiny_pretrained import TOKENS, save_models, text_of
 

@@ -40,7 +40,7 @@ def test_a_compiled_sum_needs_one_weight_per_vector(count):
 
 @pytest.mark.slow
 def test_sums_that_threads_share_have_the_bits_of_numpy():
-    from bosphorus.simulator.learning.kernels.linear import ADD, DIVIDE, combine
+    from bosphorus.simulator.learning.models.kernels.linear import ADD, DIVIDE, combine
 
     first, second = np.random.default_rng(0).standard_normal((2, 2_500_003), np.float32)
     expected = first * np.float32(0.1) + second * np.float32(0.9)

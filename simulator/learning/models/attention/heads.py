@@ -209,7 +209,7 @@ class AttentionWeights(NamedTuple):
 
         The queries, keys and values have shape (W, B, steps, heads, units).
         """
-        from bosphorus.simulator.learning.kernels import vector_operations
+        from bosphorus.simulator.learning.models.kernels import vector_operations
 
         attended = np.empty(queries.shape, queries.dtype)
         head_queries, head_keys, head_values, out = (
@@ -229,7 +229,7 @@ class AttentionWeights(NamedTuple):
 
     def back(self, upstream: Floats, queries: Floats, keys: Floats, values: Floats) -> None:
         """Write the query, key and value gradients into the given arrays."""
-        from bosphorus.simulator.learning.kernels import vector_operations
+        from bosphorus.simulator.learning.models.kernels import vector_operations
 
         workers, batch, heads, steps, units = self.queries.shape
         above = upstream.reshape(workers, batch, steps, heads, units).swapaxes(2, 3)

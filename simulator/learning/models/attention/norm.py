@@ -30,7 +30,7 @@ def layer_norm(inputs: Shape) -> Layer:
     steps, units = inputs
 
     def forward(weights: Views, samples: Floats, context: Context) -> tuple[Floats, Vjp]:
-        from bosphorus.simulator.learning.kernels import vector_operations
+        from bosphorus.simulator.learning.models.kernels import vector_operations
 
         rows = np.ascontiguousarray(samples.reshape(len(samples), -1, units))
         scale, shift = map(np.ascontiguousarray, weights)

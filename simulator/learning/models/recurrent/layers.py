@@ -21,7 +21,10 @@ from bosphorus.simulator.learning.models.recurrent.cell import (
 )
 
 if TYPE_CHECKING:
-    from bosphorus.simulator.learning.kernels.recurrence import CompiledCell, CompiledRecurrence
+    from bosphorus.simulator.learning.models.kernels.recurrence import (
+        CompiledCell,
+        CompiledRecurrence,
+    )
 
 MIN_COMPILED_UNITS = {'lstm_cell': 1, 'gru_cell': 32, 'rnn_cell': 64}
 """The width from which each built-in cell uses its kernel.
@@ -121,7 +124,7 @@ def _run(
     if stacked and weights[0].dtype == np.float32:
         compiled = _find_kernel(cell, units=start[0].shape[1])
         if compiled is not None:
-            from bosphorus.simulator.learning.kernels.recurrence import CompiledRecurrence
+            from bosphorus.simulator.learning.models.kernels.recurrence import CompiledRecurrence
 
             return CompiledRecurrence(compiled, weights, samples, start, present)
     return _Run(cell, weights, samples, start, present)
@@ -135,14 +138,14 @@ def _find_kernel(cell: Cell, units: int) -> CompiledCell | None:
     if is_jit_disabled() or units < MIN_COMPILED_UNITS.get(constructor, inf):
         return None
     if constructor == 'lstm_cell':
-        from bosphorus.simulator.learning.kernels.lstm import compiled_lstm
+        from bosphorus.simulator.learning.models.kernels.lstm import compiled_lstm
 
         return compiled_lstm()
     if constructor == 'gru_cell':
-        from bosphorus.simulator.learning.kernels.gru import compiled_gru
+        from bosphorus.simulator.learning.models.kernels.gru import compiled_gru
 
         return compiled_gru(options['form'])
-    from bosphorus.simulator.learning.kernels.rnn import compiled_rnn
+    from bosphorus.simulator.learning.models.kernels.rnn import compiled_rnn
 
     return compiled_rnn(options['activation'])
 

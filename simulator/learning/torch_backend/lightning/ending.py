@@ -5,15 +5,15 @@ from __future__ import annotations
 from typing import Any
 
 from bosphorus.simulator.diagnostics.tracebacks import described_error, place_of
+from bosphorus.simulator.host.seeding import seeded
+from bosphorus.simulator.learning.torch_backend.basics.tensors import are_equal
 from bosphorus.simulator.learning.torch_backend.lightning.trainer import (
     END_HOOKS,
     Trainer,
     warn_about_hook,
 )
-from bosphorus.simulator.learning.torch_backend.seeding import seeded
 from bosphorus.simulator.learning.torch_backend.state.modes import start_training
 from bosphorus.simulator.learning.torch_backend.state.user_state import restoring
-from bosphorus.simulator.learning.torch_backend.tensors import are_equal
 from bosphorus.simulator.signatures.guard import is_request
 
 

@@ -15,8 +15,8 @@ import numpy as np
 
 from bosphorus.simulator.host.torch_internals import BUFFERS, TENSOR_TABLES
 from bosphorus.simulator.identity.reach import hash_objects
+from bosphorus.simulator.learning.torch_backend.basics.metric_forms import is_metric_object
 from bosphorus.simulator.learning.torch_backend.lightning.trainer import Trainer
-from bosphorus.simulator.learning.torch_backend.scoring.metric_forms import is_metric_object
 
 History = dict[tuple[str, str], tuple[str | None, Any]]
 """By owner and attribute: the hash of its value in a worker's module, and its value as data."""

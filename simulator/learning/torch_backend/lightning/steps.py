@@ -13,15 +13,15 @@ from typing import Any
 
 from bosphorus.simulator.diagnostics.errors import BosphorusError, DataError
 from bosphorus.simulator.diagnostics.tracebacks import described_error, place_of
+from bosphorus.simulator.host.seeding import seeded
 from bosphorus.simulator.host.torch_internals import tree_leaves
-from bosphorus.simulator.learning.torch_backend.lightning.history import History, continuing
-from bosphorus.simulator.learning.torch_backend.lightning.trainer import Trainer, rates_of
-from bosphorus.simulator.learning.torch_backend.scoring.batch_means import as_number, weighted_mean
-from bosphorus.simulator.learning.torch_backend.scoring.metric_forms import (
+from bosphorus.simulator.learning.torch_backend.basics.metric_forms import (
     is_metric_object,
     own_direction,
 )
-from bosphorus.simulator.learning.torch_backend.seeding import seeded
+from bosphorus.simulator.learning.torch_backend.lightning.history import History, continuing
+from bosphorus.simulator.learning.torch_backend.lightning.trainer import Trainer, rates_of
+from bosphorus.simulator.learning.torch_backend.scoring.batch_means import as_number, weighted_mean
 from bosphorus.simulator.learning.torch_backend.state.user_state import restoring
 from bosphorus.simulator.results.schema.entries import Direction
 from bosphorus.simulator.signatures.guard import is_request

@@ -15,8 +15,8 @@ from typing import Any, NoReturn
 
 from bosphorus.simulator.diagnostics.errors import DataError
 from bosphorus.simulator.diagnostics.notices import warn
-from bosphorus.simulator.learning.torch_backend.optimizers.schedulers import Configuration
 from bosphorus.simulator.learning.torch_backend.rounds import Plan
+from bosphorus.simulator.learning.torch_backend.state.schedulers import Configuration
 
 PACKAGES = ('lightning', 'pytorch_lightning')
 

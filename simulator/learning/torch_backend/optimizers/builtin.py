@@ -10,7 +10,7 @@ from collections.abc import Callable, Sequence
 from typing import Any, NamedTuple
 
 from bosphorus.simulator.learning.optimizers.optimizer import State, Update, rule_of
-from bosphorus.simulator.learning.torch_backend.device import Device, Tensor
+from bosphorus.simulator.learning.torch_backend.basics.device import Device, Tensor
 from bosphorus.simulator.learning.torch_backend.optimizers.missing_gradients import (
     OptionalGradients,
     lagging,

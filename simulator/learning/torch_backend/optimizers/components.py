@@ -22,8 +22,8 @@ from bosphorus.simulator.learning.torch_backend.optimizers.captured_values impor
     check_replaceable,
     with_captured,
 )
-from bosphorus.simulator.learning.torch_backend.optimizers.schedulers import TorchSchedule
 from bosphorus.simulator.learning.torch_backend.optimizers.update import TorchUpdate
+from bosphorus.simulator.learning.torch_backend.state.schedulers import TorchSchedule
 
 
 class TorchComponent(ABC):

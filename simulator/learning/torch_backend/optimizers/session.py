@@ -17,18 +17,22 @@ from bosphorus.simulator.diagnostics.notices import warn
 from bosphorus.simulator.diagnostics.tracebacks import described_error, place_of
 from bosphorus.simulator.learning.arrays import Floats
 from bosphorus.simulator.learning.optimizers.optimizer import NEXT_STEP, Position
-from bosphorus.simulator.learning.torch_backend.device import Device, Tensor
+from bosphorus.simulator.learning.torch_backend.basics.device import Device, Tensor
+from bosphorus.simulator.learning.torch_backend.basics.opacus import reject_opacus
 from bosphorus.simulator.learning.torch_backend.lightning.trainer import trainer_of
-from bosphorus.simulator.learning.torch_backend.opacus import reject_opacus
-from bosphorus.simulator.learning.torch_backend.optimizers.joint import (
+from bosphorus.simulator.learning.torch_backend.optimizers.missing_gradients import (
+    OptionalGradients,
+)
+from bosphorus.simulator.learning.torch_backend.rounds import IN_OPTIMIZER, in_round
+from bosphorus.simulator.learning.torch_backend.state.joint import (
     JointOptimizer,
     has_eval,
     parameter_ids,
 )
-from bosphorus.simulator.learning.torch_backend.optimizers.missing_gradients import (
-    OptionalGradients,
-)
-from bosphorus.simulator.learning.torch_backend.optimizers.schedulers import (
+from bosphorus.simulator.learning.torch_backend.state.object_state import ObjectState, Saved
+from bosphorus.simulator.learning.torch_backend.state.placement import computing_on
+from bosphorus.simulator.learning.torch_backend.state.replica import Replica
+from bosphorus.simulator.learning.torch_backend.state.schedulers import (
     AppliedFactors,
     Configuration,
 )

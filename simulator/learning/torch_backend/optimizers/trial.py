@@ -10,15 +10,10 @@ import numpy as np
 
 from bosphorus.simulator.diagnostics.messages import USER_CODE, no_effect
 from bosphorus.simulator.diagnostics.notices import warn
+from bosphorus.simulator.host.seeding import seeded
 from bosphorus.simulator.host.torch_internals import has_scheduler
 from bosphorus.simulator.identity.reach import hash_objects
 from bosphorus.simulator.learning.optimizers.optimizer import Position
-from bosphorus.simulator.learning.torch_backend.optimizers.joint import JointOptimizer, has_eval
-from bosphorus.simulator.learning.torch_backend.optimizers.schedulers import (
-    AppliedFactors,
-    is_optimizer,
-    is_scheduler,
-)
 from bosphorus.simulator.learning.torch_backend.optimizers.session import (
     Make,
     Session,
@@ -29,9 +24,14 @@ from bosphorus.simulator.learning.torch_backend.optimizers.session import (
     optimizer_state,
 )
 from bosphorus.simulator.learning.torch_backend.preparation.calls import Calls
-from bosphorus.simulator.learning.torch_backend.seeding import seeded
+from bosphorus.simulator.learning.torch_backend.state.joint import JointOptimizer, has_eval
 from bosphorus.simulator.learning.torch_backend.state.object_state import common_objects
 from bosphorus.simulator.learning.torch_backend.state.replica import Replica
+from bosphorus.simulator.learning.torch_backend.state.schedulers import (
+    AppliedFactors,
+    is_optimizer,
+    is_scheduler,
+)
 
 
 def try_optimizer(make: Make, target: Target) -> Traits:

@@ -13,7 +13,6 @@ from bosphorus.simulator.diagnostics.errors import DataError
 from bosphorus.simulator.host.process import reproducible_torch
 from bosphorus.simulator.learning.arrays import Floats
 from bosphorus.simulator.learning.optimizers.optimizer import Optimizer, State, UpdateRule
-from bosphorus.simulator.learning.torch_backend.optimizers.schedulers import TorchSchedule
 from bosphorus.simulator.learning.torch_backend.optimizers.session import (
     Make,
     Session,
@@ -23,6 +22,7 @@ from bosphorus.simulator.learning.torch_backend.optimizers.session import (
     configure,
 )
 from bosphorus.simulator.learning.torch_backend.optimizers.trial import try_optimizer
+from bosphorus.simulator.learning.torch_backend.state.schedulers import TorchSchedule
 
 
 class TorchUpdate:

@@ -9,9 +9,9 @@ from typing import Any
 from bosphorus.simulator.diagnostics.errors import DataError
 from bosphorus.simulator.diagnostics.notices import warn
 from bosphorus.simulator.learning.task import NONE
-from bosphorus.simulator.learning.torch_backend.objective import Objective
 from bosphorus.simulator.learning.torch_backend.preparation.calls import Calls
 from bosphorus.simulator.learning.torch_backend.preparation.inspection import Behavior
+from bosphorus.simulator.learning.torch_backend.preparation.objective import Objective
 from bosphorus.simulator.learning.torch_backend.preparation.step_padding import counts_padding
 from bosphorus.simulator.learning.torch_backend.preparation.template import Template
 

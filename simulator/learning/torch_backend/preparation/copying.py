@@ -9,18 +9,18 @@ from typing import Any
 from weakref import WeakValueDictionary
 
 from bosphorus.simulator.host.torch_internals import GRADIENT_HOOKS, MODULE_HOOKS, storage_id
-from bosphorus.simulator.learning.torch_backend.device import Tensor
-from bosphorus.simulator.learning.torch_backend.lightning.trainer import reattach_trainer
-from bosphorus.simulator.learning.torch_backend.state.references import (
-    deepcopy_with_loss,
-    refers_to,
-)
-from bosphorus.simulator.learning.torch_backend.tensors import (
+from bosphorus.simulator.learning.torch_backend.basics.device import Tensor
+from bosphorus.simulator.learning.torch_backend.basics.tensors import (
     ROLE,
     are_equal,
     copy_values,
     is_trainable,
     sparse_tensors,
+)
+from bosphorus.simulator.learning.torch_backend.lightning.trainer import reattach_trainer
+from bosphorus.simulator.learning.torch_backend.state.references import (
+    deepcopy_with_loss,
+    refers_to,
 )
 
 _PRIVATE: WeakValueDictionary[int, Tensor] = WeakValueDictionary()

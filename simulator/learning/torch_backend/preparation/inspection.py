@@ -9,27 +9,33 @@ from typing import Any, NamedTuple
 
 import numpy as np
 
+from bosphorus.simulator.host.seeding import generator_states, seeded
 from bosphorus.simulator.host.torch_internals import intercept_operators, storage_id, tree_leaves
 from bosphorus.simulator.learning.data.dataset import Samples
 from bosphorus.simulator.learning.models.gradient_cost import PASSES_PER_GRADIENT, FixedFlops
 from bosphorus.simulator.learning.models.model import Array, Part
 from bosphorus.simulator.learning.samples.padding import row_lengths
-from bosphorus.simulator.learning.torch_backend.device import Tensor
-from bosphorus.simulator.learning.torch_backend.flops.counter import FlopCounter
-from bosphorus.simulator.learning.torch_backend.flops.layers import (
+from bosphorus.simulator.learning.torch_backend.basics.device import Tensor
+from bosphorus.simulator.learning.torch_backend.basics.tensors import (
+    is_unused_counter,
+    locate,
+    owner_of,
+    parameters_of,
+)
+from bosphorus.simulator.learning.torch_backend.preparation.copying import watching_tensors
+from bosphorus.simulator.learning.torch_backend.preparation.flops.counter import FlopCounter
+from bosphorus.simulator.learning.torch_backend.preparation.flops.layers import (
     fixed_flops,
     flops_per_sample,
     gradient_flops_per_sample,
 )
-from bosphorus.simulator.learning.torch_backend.inputs import (
+from bosphorus.simulator.learning.torch_backend.preparation.inputs import (
     InputFormat,
     convert_targets,
     to_tensor,
 )
-from bosphorus.simulator.learning.torch_backend.objective import Objective, logits_of
-from bosphorus.simulator.learning.torch_backend.preparation.copying import watching_tensors
+from bosphorus.simulator.learning.torch_backend.preparation.objective import Objective, logits_of
 from bosphorus.simulator.learning.torch_backend.preparation.template import Template
-from bosphorus.simulator.learning.torch_backend.seeding import generator_states, seeded
 from bosphorus.simulator.learning.torch_backend.state.side_effects import (
     changed_buffers,
     fixed_sparse_tensors,
@@ -37,12 +43,6 @@ from bosphorus.simulator.learning.torch_backend.state.side_effects import (
     saved_buffers,
 )
 from bosphorus.simulator.learning.torch_backend.state.user_state import Snapshot
-from bosphorus.simulator.learning.torch_backend.tensors import (
-    is_unused_counter,
-    locate,
-    owner_of,
-    parameters_of,
-)
 
 
 class Behavior(NamedTuple):

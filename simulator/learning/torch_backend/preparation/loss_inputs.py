@@ -6,23 +6,24 @@ from collections.abc import Callable
 from contextlib import AbstractContextManager
 from typing import Any
 
+from bosphorus.simulator.host.seeding import seeded
 from bosphorus.simulator.host.torch_internals import storage_id
 from bosphorus.simulator.identity.bytecode import names_in
 from bosphorus.simulator.identity.functions import (
     is_user_function,
 )
-from bosphorus.simulator.learning.torch_backend.device import Tensor
-from bosphorus.simulator.learning.torch_backend.inputs import (
-    InputFormat,
-    convert_targets,
-    to_tensor,
-)
-from bosphorus.simulator.learning.torch_backend.objective import Objective
+from bosphorus.simulator.learning.torch_backend.basics.device import Tensor
+from bosphorus.simulator.learning.torch_backend.basics.tensors import parameters_of
 from bosphorus.simulator.learning.torch_backend.preparation.copying import (
     CopyError,
     watching_tensors,
 )
-from bosphorus.simulator.learning.torch_backend.seeding import seeded
+from bosphorus.simulator.learning.torch_backend.preparation.inputs import (
+    InputFormat,
+    convert_targets,
+    to_tensor,
+)
+from bosphorus.simulator.learning.torch_backend.preparation.objective import Objective
 from bosphorus.simulator.learning.torch_backend.state.modes import start_training
 from bosphorus.simulator.learning.torch_backend.state.references import reachable
 from bosphorus.simulator.learning.torch_backend.state.side_effects import (
@@ -30,7 +31,6 @@ from bosphorus.simulator.learning.torch_backend.state.side_effects import (
     saved_buffers,
 )
 from bosphorus.simulator.learning.torch_backend.state.user_state import restoring
-from bosphorus.simulator.learning.torch_backend.tensors import parameters_of
 
 
 def depends_on_module(objective: Objective, module: Any, inputs: InputFormat, other: Any) -> bool:

@@ -16,16 +16,16 @@ import numpy as np
 
 from bosphorus.simulator.diagnostics.errors import DataError
 from bosphorus.simulator.diagnostics.tracebacks import described_error
+from bosphorus.simulator.host.seeding import seeded
 from bosphorus.simulator.learning.data.dataset import Samples
 from bosphorus.simulator.learning.data.on_demand import IGNORE_INDEX
 from bosphorus.simulator.learning.task import NONE
-from bosphorus.simulator.learning.torch_backend.inputs import (
+from bosphorus.simulator.learning.torch_backend.preparation.inputs import (
     InputFormat,
     convert_targets,
     to_tensor,
 )
-from bosphorus.simulator.learning.torch_backend.objective import Objective
-from bosphorus.simulator.learning.torch_backend.seeding import seeded
+from bosphorus.simulator.learning.torch_backend.preparation.objective import Objective
 from bosphorus.simulator.learning.torch_backend.state.user_state import restoring
 
 _TOLERANCE = 1e-4  # relative; shorter rows round differently

@@ -11,13 +11,11 @@ from types import FunctionType
 from typing import Any, NamedTuple
 
 from bosphorus.simulator.diagnostics.errors import DataError
+from bosphorus.simulator.host.seeding import seeded
 from bosphorus.simulator.host.torch_internals import FORWARD_HOOKS
 from bosphorus.simulator.learning.samples.padding import expected_longest, row_lengths
 from bosphorus.simulator.learning.task import NONE
-from bosphorus.simulator.learning.torch_backend.inputs import InputFormat
 from bosphorus.simulator.learning.torch_backend.lightning.trainer import attach_trainer, trainer_of
-from bosphorus.simulator.learning.torch_backend.objective import STEP_ADVICE, Objective, logits_of
-from bosphorus.simulator.learning.torch_backend.placement import move_module, trial_on_cpu
 from bosphorus.simulator.learning.torch_backend.preparation.calls import Calls
 from bosphorus.simulator.learning.torch_backend.preparation.copying import (
     CopyError,
@@ -27,22 +25,34 @@ from bosphorus.simulator.learning.torch_backend.preparation.copying import (
     independent_of,
     lost_hooks,
 )
+from bosphorus.simulator.learning.torch_backend.preparation.inputs import InputFormat
 from bosphorus.simulator.learning.torch_backend.preparation.loss_inputs import (
     depends_on_module,
     mixes_copies,
     reads_changing_attribute,
+)
+from bosphorus.simulator.learning.torch_backend.preparation.objective import (
+    STEP_ADVICE,
+    Objective,
+    logits_of,
 )
 from bosphorus.simulator.learning.torch_backend.preparation.step_padding import (
     padding_token,
     with_loss_padding,
     with_step_padding,
 )
-from bosphorus.simulator.learning.torch_backend.seeding import seeded
+from bosphorus.simulator.learning.torch_backend.preparation.text_inputs import (
+    can_skip_padding,
+    is_library_model,
+    takes_argument,
+    text_format,
+)
 from bosphorus.simulator.learning.torch_backend.state.modes import (
     keep_in_eval,
     parts_in_eval,
     start_training,
 )
+from bosphorus.simulator.learning.torch_backend.state.placement import move_module, trial_on_cpu
 from bosphorus.simulator.learning.torch_backend.state.references import (
     reachable,
     refers_to,
@@ -53,12 +63,6 @@ from bosphorus.simulator.learning.torch_backend.state.side_effects import (
     saved_buffers,
 )
 from bosphorus.simulator.learning.torch_backend.state.user_state import Snapshot, restoring
-from bosphorus.simulator.learning.torch_backend.text_inputs import (
-    can_skip_padding,
-    is_library_model,
-    takes_argument,
-    text_format,
-)
 
 
 class Template(NamedTuple):

@@ -10,13 +10,13 @@ import numpy as np
 
 from bosphorus.simulator.learning.models.predictions import Pairs
 from bosphorus.simulator.learning.task import NONE
-from bosphorus.simulator.learning.torch_backend.device import Tensor
-from bosphorus.simulator.learning.torch_backend.inputs import (
+from bosphorus.simulator.learning.torch_backend.basics.device import Tensor
+from bosphorus.simulator.learning.torch_backend.preparation.inputs import (
     InputFormat,
     convert_targets,
     to_tensor,
 )
-from bosphorus.simulator.learning.torch_backend.objective import Objective, logits_of
+from bosphorus.simulator.learning.torch_backend.preparation.objective import Objective, logits_of
 from bosphorus.simulator.learning.torch_backend.state.user_state import restoring
 
 _SAMPLES = 8

@@ -17,15 +17,19 @@ from bosphorus.simulator.diagnostics.notices import collect_warnings, warn
 from bosphorus.simulator.learning.data.dataset import Samples
 from bosphorus.simulator.learning.models.predictions import Pairs, join_pairs
 from bosphorus.simulator.learning.task import NONE
-from bosphorus.simulator.learning.torch_backend.device import Device
-from bosphorus.simulator.learning.torch_backend.inputs import to_tensor
+from bosphorus.simulator.learning.torch_backend.basics.device import Device
 from bosphorus.simulator.learning.torch_backend.lightning.layer_calls import LayerCalls
 from bosphorus.simulator.learning.torch_backend.lightning.steps import training_step
 from bosphorus.simulator.learning.torch_backend.lightning.trainer import (
     has_validation_step,
     warn_about_hook,
 )
-from bosphorus.simulator.learning.torch_backend.objective import Objective, cross_entropy, logits_of
+from bosphorus.simulator.learning.torch_backend.preparation.inputs import to_tensor
+from bosphorus.simulator.learning.torch_backend.preparation.objective import (
+    Objective,
+    cross_entropy,
+    logits_of,
+)
 from bosphorus.simulator.learning.torch_backend.preparation.template import (
     Template,
     with_accepted_padding,

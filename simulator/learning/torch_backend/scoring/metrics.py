@@ -21,11 +21,16 @@ from numpy.typing import NDArray
 
 from bosphorus.simulator.diagnostics.errors import BosphorusError, DataError
 from bosphorus.simulator.diagnostics.tracebacks import described_error, place_of
+from bosphorus.simulator.host.seeding import seeded
 from bosphorus.simulator.host.torch_internals import storage_id, tree_leaves, tree_map
 from bosphorus.simulator.identity.reach import hash_objects
 from bosphorus.simulator.learning.data.dataset import Samples
-from bosphorus.simulator.learning.torch_backend.device import Device, Tensor
-from bosphorus.simulator.learning.torch_backend.inputs import InputFormat, convert_targets
+from bosphorus.simulator.learning.torch_backend.basics.device import Device, Tensor
+from bosphorus.simulator.learning.torch_backend.basics.metric_forms import (
+    is_metric_object,
+    member_name,
+    metrics_by_name,
+)
 from bosphorus.simulator.learning.torch_backend.instance import Trainable
 from bosphorus.simulator.learning.torch_backend.lightning.history import History
 from bosphorus.simulator.learning.torch_backend.lightning.steps import (
@@ -38,25 +43,23 @@ from bosphorus.simulator.learning.torch_backend.lightning.trainer import (
     has_validation_step,
     trainer_of,
 )
-from bosphorus.simulator.learning.torch_backend.objective import Objective, logits_of
 from bosphorus.simulator.learning.torch_backend.preparation.caveats import warn_about_model
 from bosphorus.simulator.learning.torch_backend.preparation.copying import (
     CopyError,
     independent_of,
     watching_tensors,
 )
+from bosphorus.simulator.learning.torch_backend.preparation.inputs import (
+    InputFormat,
+    convert_targets,
+)
+from bosphorus.simulator.learning.torch_backend.preparation.objective import Objective, logits_of
 from bosphorus.simulator.learning.torch_backend.scoring import broadcasts
 from bosphorus.simulator.learning.torch_backend.scoring.batch_means import (
     as_number,
     rows_of,
     weighted_mean,
 )
-from bosphorus.simulator.learning.torch_backend.scoring.metric_forms import (
-    is_metric_object,
-    member_name,
-    metrics_by_name,
-)
-from bosphorus.simulator.learning.torch_backend.seeding import seeded
 from bosphorus.simulator.learning.torch_backend.state.references import reachable, refers_to
 from bosphorus.simulator.learning.torch_backend.state.user_state import restoring
 from bosphorus.simulator.results.metric_names import RESERVED_METRICS, VALIDATION_SCORES

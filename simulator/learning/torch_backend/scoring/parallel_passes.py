@@ -13,10 +13,10 @@ from typing import Any, TypeVar
 from zlib import crc32
 
 from bosphorus.simulator.host.process import reproducible_torch
+from bosphorus.simulator.host.seeding import GeneratorWatch
 from bosphorus.simulator.host.threads import map_in_threads, thread_count
 from bosphorus.simulator.learning.data.dataset import Samples
 from bosphorus.simulator.learning.models.network import THREADED_FLOPS
-from bosphorus.simulator.learning.torch_backend.seeding import GeneratorWatch
 from bosphorus.simulator.learning.torch_backend.state.replica import Replica
 from bosphorus.simulator.learning.torch_backend.state.user_state import Snapshot
 from bosphorus.simulator.learning.torch_backend.workers.copies import MEMORY_BUDGET

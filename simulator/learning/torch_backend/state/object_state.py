@@ -49,13 +49,13 @@ from bosphorus.simulator.identity.functions import (
     write_cell,
 )
 from bosphorus.simulator.learning.arrays import Floats
-from bosphorus.simulator.learning.torch_backend.device import Device, Tensor
+from bosphorus.simulator.learning.torch_backend.basics.device import Device, Tensor
+from bosphorus.simulator.learning.torch_backend.basics.tensors import are_equal, copy_values
 from bosphorus.simulator.learning.torch_backend.state.plain_pickles import (
     array_from_bytes,
     is_plain,
     load_plain,
 )
-from bosphorus.simulator.learning.torch_backend.tensors import are_equal, copy_values
 
 _SCALARS = frozenset({type(None), bool, int, float, complex, str, bytes})
 _MAX_PICKLED_ITEMS = 256  # of a list; pickling a growing log in every step takes quadratic time

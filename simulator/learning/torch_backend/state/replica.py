@@ -18,20 +18,20 @@ from bosphorus.simulator.host.torch_internals import (
 )
 from bosphorus.simulator.learning.arrays import Floats
 from bosphorus.simulator.learning.models.model import Array
-from bosphorus.simulator.learning.torch_backend.device import Device, Tensor
-from bosphorus.simulator.learning.torch_backend.optimizers.schedulers import (
-    is_optimizer,
-    is_scheduler,
-)
-from bosphorus.simulator.learning.torch_backend.placement import move_module
-from bosphorus.simulator.learning.torch_backend.state.object_state import ObjectState
-from bosphorus.simulator.learning.torch_backend.tensors import (
+from bosphorus.simulator.learning.torch_backend.basics.device import Device, Tensor
+from bosphorus.simulator.learning.torch_backend.basics.tensors import (
     ROLE,
     copy_values,
     is_unused_counter,
     locate,
     owner_of,
     parameters_of,
+)
+from bosphorus.simulator.learning.torch_backend.state.object_state import ObjectState
+from bosphorus.simulator.learning.torch_backend.state.placement import move_module
+from bosphorus.simulator.learning.torch_backend.state.schedulers import (
+    is_optimizer,
+    is_scheduler,
 )
 
 _NO_STATISTICS = np.empty(0, np.float32)

@@ -12,8 +12,8 @@ from bosphorus.simulator.host.torch_internals import (
     storage_id,
     written_tensors,
 )
-from bosphorus.simulator.learning.torch_backend.device import Tensor
-from bosphorus.simulator.learning.torch_backend.tensors import (
+from bosphorus.simulator.learning.torch_backend.basics.device import Tensor
+from bosphorus.simulator.learning.torch_backend.basics.tensors import (
     is_sparse,
     parameters_of,
     sparse_checksum,

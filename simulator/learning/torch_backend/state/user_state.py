@@ -27,9 +27,9 @@ from bosphorus.simulator.identity.functions import (
     write_cell,
 )
 from bosphorus.simulator.identity.libraries import is_user_module, is_user_namespace
-from bosphorus.simulator.learning.torch_backend.device import Tensor
+from bosphorus.simulator.learning.torch_backend.basics.device import Tensor
+from bosphorus.simulator.learning.torch_backend.basics.tensors import ROLE, are_equal, copy_values
 from bosphorus.simulator.learning.torch_backend.lightning.trainer import Trainer
-from bosphorus.simulator.learning.torch_backend.tensors import ROLE, are_equal, copy_values
 
 MAX_ITEMS = 2_000
 """The number of items per container that are searched. A longer one usually holds samples."""

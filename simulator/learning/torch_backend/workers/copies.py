@@ -14,9 +14,15 @@ import numpy as np
 from bosphorus.simulator.diagnostics.errors import DataError
 from bosphorus.simulator.learning.arrays import Floats
 from bosphorus.simulator.learning.optimizers.optimizer import Position
+from bosphorus.simulator.learning.torch_backend.basics.tensors import (
+    ROLE,
+    flatten,
+    parameters_of,
+    persistent_buffers,
+    stored_values,
+)
 from bosphorus.simulator.learning.torch_backend.lightning import loop
 from bosphorus.simulator.learning.torch_backend.lightning.trainer import trainer_of
-from bosphorus.simulator.learning.torch_backend.optimizers.schedulers import Configuration
 from bosphorus.simulator.learning.torch_backend.optimizers.session import (
     Session,
     Target,
@@ -24,23 +30,17 @@ from bosphorus.simulator.learning.torch_backend.optimizers.session import (
     configure,
 )
 from bosphorus.simulator.learning.torch_backend.optimizers.update import TorchUpdate
-from bosphorus.simulator.learning.torch_backend.placement import computing_on
 from bosphorus.simulator.learning.torch_backend.preparation.caveats import warn_about_model
 from bosphorus.simulator.learning.torch_backend.preparation.copying import (
     gradient_hooks,
     is_stock_layer,
 )
 from bosphorus.simulator.learning.torch_backend.state.object_state import Saved
+from bosphorus.simulator.learning.torch_backend.state.placement import computing_on
 from bosphorus.simulator.learning.torch_backend.state.references import reachable
 from bosphorus.simulator.learning.torch_backend.state.replica import Replica
+from bosphorus.simulator.learning.torch_backend.state.schedulers import Configuration
 from bosphorus.simulator.learning.torch_backend.state.unstorable import require_storable
-from bosphorus.simulator.learning.torch_backend.tensors import (
-    ROLE,
-    flatten,
-    parameters_of,
-    persistent_buffers,
-    stored_values,
-)
 
 MEMORY_BUDGET = 128 * 2**20
 """The bytes that the copies of all workers may take. Above it, workers take turns on a few."""

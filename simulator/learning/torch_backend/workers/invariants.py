@@ -12,9 +12,9 @@ from bosphorus.simulator.diagnostics.errors import DataError
 from bosphorus.simulator.diagnostics.notices import warn
 from bosphorus.simulator.host.process import reproducible_torch
 from bosphorus.simulator.learning.arrays import Floats
+from bosphorus.simulator.learning.torch_backend.basics.tensors import flatten
 from bosphorus.simulator.learning.torch_backend.preparation.caveats import warn_about_model
 from bosphorus.simulator.learning.torch_backend.preparation.template import Template
-from bosphorus.simulator.learning.torch_backend.tensors import flatten
 
 FIRST_CHECKS = 12
 """The number of steps that are all checked. The distance between later checks grows."""

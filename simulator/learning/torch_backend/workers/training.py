@@ -14,6 +14,7 @@ import numpy as np
 from numpy.typing import NDArray
 
 from bosphorus.simulator.diagnostics.notices import warn
+from bosphorus.simulator.host.seeding import restoring_generators, seed_of, seeded
 from bosphorus.simulator.host.torch_internals import add_to_each
 from bosphorus.simulator.learning.arrays import Floats, freeze_array
 from bosphorus.simulator.learning.data.dataset import Samples
@@ -29,16 +30,18 @@ from bosphorus.simulator.learning.gradients.requests import (
 from bosphorus.simulator.learning.optimizers.descent import SgdUpdate
 from bosphorus.simulator.learning.optimizers.optimizer import Position, State, Update, module_update
 from bosphorus.simulator.learning.samples.batches import Indices
-from bosphorus.simulator.learning.torch_backend.device import Device, Tensor
-from bosphorus.simulator.learning.torch_backend.inputs import InputFormat, convert_targets
+from bosphorus.simulator.learning.torch_backend.basics.device import Device, Tensor
 from bosphorus.simulator.learning.torch_backend.lightning import loop
-from bosphorus.simulator.learning.torch_backend.objective import Objective
 from bosphorus.simulator.learning.torch_backend.optimizers.builtin import DeviceOptimizer, on_device
 from bosphorus.simulator.learning.torch_backend.optimizers.missing_gradients import (
     OptionalGradients,
 )
+from bosphorus.simulator.learning.torch_backend.preparation.inputs import (
+    InputFormat,
+    convert_targets,
+)
 from bosphorus.simulator.learning.torch_backend.preparation.inspection import Behavior
-from bosphorus.simulator.learning.torch_backend.seeding import restoring_generators, seed_of, seeded
+from bosphorus.simulator.learning.torch_backend.preparation.objective import Objective
 from bosphorus.simulator.learning.torch_backend.state.replica import Replica
 from bosphorus.simulator.learning.torch_backend.workers.copies import ModuleCopy
 

@@ -12,11 +12,11 @@ from statistics import median_low
 from typing import Any
 
 from bosphorus.simulator.learning.models.model import Part
-from bosphorus.simulator.learning.torch_backend.device import Tensor
-from bosphorus.simulator.learning.torch_backend.inputs import InputFormat
-from bosphorus.simulator.learning.torch_backend.objective import Objective
+from bosphorus.simulator.learning.torch_backend.basics.device import Tensor
+from bosphorus.simulator.learning.torch_backend.basics.tensors import parameters_of
+from bosphorus.simulator.learning.torch_backend.preparation.inputs import InputFormat
+from bosphorus.simulator.learning.torch_backend.preparation.objective import Objective
 from bosphorus.simulator.learning.torch_backend.preparation.template import Template
-from bosphorus.simulator.learning.torch_backend.tensors import parameters_of
 
 VECTOR_CHANNELS = 16
 """The number of channels that fill a vector register. With fewer, channels-last is slower."""

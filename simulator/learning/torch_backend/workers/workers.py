@@ -14,6 +14,7 @@ import numpy as np
 from bosphorus.simulator.device_arrays import DeviceArray
 from bosphorus.simulator.diagnostics.notices import collect_warnings
 from bosphorus.simulator.host.process import reproducible_torch
+from bosphorus.simulator.host.seeding import GeneratorWatch, seed_of, seeded
 from bosphorus.simulator.host.torch_internals import global_hooks
 from bosphorus.simulator.learning.arrays import DIVERGENCE, Floats, freeze_array
 from bosphorus.simulator.learning.data.dataset import Samples
@@ -37,16 +38,7 @@ from bosphorus.simulator.learning.optimizers.optimizer import (
     Update,
     module_update,
 )
-from bosphorus.simulator.learning.torch_backend.device import Tensor
-from bosphorus.simulator.learning.torch_backend.functions import standard_step
-from bosphorus.simulator.learning.torch_backend.functions.meter import Meter
-from bosphorus.simulator.learning.torch_backend.functions.passes import (
-    PassRequest,
-    rejecting_lost_statistics,
-    run_pass,
-)
-from bosphorus.simulator.learning.torch_backend.gpu_tasks import GpuTasks
-from bosphorus.simulator.learning.torch_backend.inputs import InputFormat, Step
+from bosphorus.simulator.learning.torch_backend.basics.device import Tensor
 from bosphorus.simulator.learning.torch_backend.lightning.trainer import (
     END_HOOKS,
     STEP_HOOKS,
@@ -54,19 +46,21 @@ from bosphorus.simulator.learning.torch_backend.lightning.trainer import (
 )
 from bosphorus.simulator.learning.torch_backend.optimizers.session import Target, TorchState
 from bosphorus.simulator.learning.torch_backend.optimizers.update import TorchUpdate
-from bosphorus.simulator.learning.torch_backend.placement import computing_on, move_module
 from bosphorus.simulator.learning.torch_backend.preparation.copying import (
     copy_module,
     gradient_hooks,
 )
+from bosphorus.simulator.learning.torch_backend.preparation.flops.meter import Meter
+from bosphorus.simulator.learning.torch_backend.preparation.inputs import InputFormat, Step
 from bosphorus.simulator.learning.torch_backend.preparation.inspection import Behavior
 from bosphorus.simulator.learning.torch_backend.preparation.template import Template
+from bosphorus.simulator.learning.torch_backend.proofs.fixed_operations import has_fixed_operations
 from bosphorus.simulator.learning.torch_backend.rounds import in_round
-from bosphorus.simulator.learning.torch_backend.seeding import GeneratorWatch, seed_of, seeded
 from bosphorus.simulator.learning.torch_backend.state.modes import start_training
+from bosphorus.simulator.learning.torch_backend.state.placement import computing_on, move_module
 from bosphorus.simulator.learning.torch_backend.state.references import shared_state
 from bosphorus.simulator.learning.torch_backend.state.replica import Replica
-from bosphorus.simulator.learning.torch_backend.workers import vectorized
+from bosphorus.simulator.learning.torch_backend.workers import standard_step, vectorized
 from bosphorus.simulator.learning.torch_backend.workers.copies import (
     Copies,
     ModuleCopy,
@@ -74,8 +68,13 @@ from bosphorus.simulator.learning.torch_backend.workers.copies import (
     fits_budget,
     is_stock,
 )
-from bosphorus.simulator.learning.torch_backend.workers.fixed_operations import has_fixed_operations
+from bosphorus.simulator.learning.torch_backend.workers.gpu_tasks import GpuTasks
 from bosphorus.simulator.learning.torch_backend.workers.invariants import Invariants
+from bosphorus.simulator.learning.torch_backend.workers.passes import (
+    PassRequest,
+    rejecting_lost_statistics,
+    run_pass,
+)
 from bosphorus.simulator.learning.torch_backend.workers.training import TrainingLoop
 
 if TYPE_CHECKING:

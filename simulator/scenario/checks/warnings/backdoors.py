@@ -14,7 +14,7 @@ from bosphorus.simulator.assembly.setup import RunSetup
 from bosphorus.simulator.diagnostics.errors import DataError
 from bosphorus.simulator.diagnostics.notices import warn
 from bosphorus.simulator.learning import Dataset
-from bosphorus.simulator.learning.torch_backend.detection import is_torch_model
+from bosphorus.simulator.learning.detection import is_torch_model
 from bosphorus.simulator.robust.attacks.composition import RANGE_SAMPLES, compose
 from bosphorus.simulator.robust.attacks.images import read_pattern
 from bosphorus.simulator.robust.attacks.measured_sets import is_targeted

@@ -17,7 +17,7 @@ from pydantic import ConfigDict, Field
 from bosphorus.simulator.diagnostics.errors import DataError
 from bosphorus.simulator.diagnostics.notices import warn
 from bosphorus.simulator.learning.arrays import Floats
-from bosphorus.simulator.learning.samples.virtual_arrays import virtual_indices
+from bosphorus.simulator.learning.virtual_arrays import virtual_indices
 from bosphorus.simulator.registry.training import NOT_PRIVATE
 from bosphorus.simulator.signatures import Choice
 from bosphorus.simulator.signatures.options import AliasedModel

@@ -13,8 +13,8 @@ from numpy.typing import NDArray
 from bosphorus.simulator.diagnostics.notices import warn
 from bosphorus.simulator.learning import Learning
 from bosphorus.simulator.learning.data import Samples
+from bosphorus.simulator.learning.detection import is_torch_model
 from bosphorus.simulator.learning.models.predictions import collect_predictions, join_pairs
-from bosphorus.simulator.learning.torch_backend.detection import is_torch_model
 from bosphorus.simulator.robust.attacks.composition import compose
 from bosphorus.simulator.robust.attacks.measured_sets import (
     build_test_set,

@@ -13,13 +13,13 @@ from numpy.typing import NDArray
 from bosphorus.simulator.diagnostics.errors import DataError
 from bosphorus.simulator.learning import Learning, Samples
 from bosphorus.simulator.learning.arrays import Floats
+from bosphorus.simulator.learning.detection import is_torch_model
 from bosphorus.simulator.learning.scores.output_scores import (
     OutputsAndTargets,
     compute_outputs,
     in_target_units,
     root_mean_square_error,
 )
-from bosphorus.simulator.learning.torch_backend.detection import is_torch_model
 from bosphorus.simulator.training.measurement.progress.evaluations import ScoredModel, map_tested
 from bosphorus.simulator.training.measurement.progress.scoreboard import Scoreboard
 

@@ -13,13 +13,17 @@ from weakref import WeakKeyDictionary
 from bosphorus.simulator.diagnostics.notices import warn
 from bosphorus.simulator.host.torch_internals import autograd_position_warning
 from bosphorus.simulator.learning.gradients.arguments import ModelSlot, TensorSlot
-from bosphorus.simulator.learning.torch_backend.functions.meter import CostRecord, Meter, Reading
+from bosphorus.simulator.learning.torch_backend.preparation.flops.meter import (
+    CostRecord,
+    Meter,
+    Reading,
+)
 from bosphorus.simulator.training.basics.journal.journal import Journal, observe
 
 if TYPE_CHECKING:
     from bosphorus.simulator.learning.gradients.arguments import UserFunction
-    from bosphorus.simulator.learning.torch_backend.functions.standard_step import StandardStep
     from bosphorus.simulator.learning.torch_backend.model import TorchModel
+    from bosphorus.simulator.learning.torch_backend.workers.standard_step import StandardStep
 
 MAX_RECORDS = 1024  # per function; a number in `given` may differ in every call
 TOLERANCE = 0.1  # the relative difference between two counts of the standard step that warns

@@ -18,9 +18,9 @@ from bosphorus.simulator.learning.gradients.arguments import UserFunction
 from bosphorus.simulator.learning.gradients.regularization import Regularized
 from bosphorus.simulator.learning.gradients.requests import GRADIENT, decay_statistics
 from bosphorus.simulator.learning.models.submodules import is_within
-from bosphorus.simulator.learning.torch_backend.functions.meter import Meter
-from bosphorus.simulator.learning.torch_backend.functions.passes import PassRequest
-from bosphorus.simulator.learning.torch_backend.inputs import convert_targets
+from bosphorus.simulator.learning.torch_backend.preparation.flops.meter import Meter
+from bosphorus.simulator.learning.torch_backend.preparation.inputs import convert_targets
+from bosphorus.simulator.learning.torch_backend.workers.passes import PassRequest
 from bosphorus.simulator.signatures.calls import described_value
 from bosphorus.simulator.training.basics.function_checks import (
     UnsuitableLearningError,

@@ -14,14 +14,14 @@ from bosphorus.simulator.diagnostics.notices import warn
 from bosphorus.simulator.learning import Learning
 from bosphorus.simulator.learning.arrays import Floats
 from bosphorus.simulator.learning.samples.batches import Indices
-from bosphorus.simulator.learning.torch_backend.functions.meter import CostRecord, Meter
+from bosphorus.simulator.learning.torch_backend.preparation.flops.meter import CostRecord, Meter
 from bosphorus.simulator.training.basics.journal.journal import Journal, observe
 from bosphorus.simulator.training.lazy.vectors import Contribution
 from bosphorus.simulator.training.nodes.state import NodeState
 
 if TYPE_CHECKING:
-    from bosphorus.simulator.learning.torch_backend.functions.standard_step import StandardStep
     from bosphorus.simulator.learning.torch_backend.model import TorchModel
+    from bosphorus.simulator.learning.torch_backend.workers.standard_step import StandardStep
 
 ADVICE = 'For exact times, pass the step to `node.train`, with its switch in `given`.'
 

@@ -24,7 +24,7 @@ from bosphorus.simulator.learning.data import token_files
 from bosphorus.simulator.learning.data.token_arrays import TokenPairs
 from bosphorus.simulator.learning.data.user_datasets import UserDataset
 from bosphorus.simulator.learning.samples.batches import Batches
-from bosphorus.simulator.learning.samples.virtual_arrays import VirtualIndices
+from bosphorus.simulator.learning.virtual_arrays import VirtualIndices
 from bosphorus.simulator.registry.plugins import use_plugins
 from tests.recorded_warnings import recorded_warnings
 

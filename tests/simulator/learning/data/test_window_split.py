@@ -42,9 +42,7 @@ class Dictionaries(Numbered):
 def small_limits(monkeypatch):
     monkeypatch.setattr(token_files, 'MAX_SCANNED_TOKENS', 5000 * LENGTH)
     monkeypatch.setattr(token_files, 'HELD_OUT_TOKENS', 200 * LENGTH)
-    monkeypatch.setattr(
-        'bosphorus.simulator.learning.samples.virtual_arrays.MAX_STORED_INDICES', 5000
-    )
+    monkeypatch.setattr('bosphorus.simulator.learning.virtual_arrays.MAX_STORED_INDICES', 5000)
 
 
 def check_splits(data, windows_of):

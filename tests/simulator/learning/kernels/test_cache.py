@@ -5,11 +5,11 @@ import sys
 from importlib import import_module
 from pathlib import Path
 
-from bosphorus.simulator.learning.kernels import jit
+from bosphorus.simulator.learning.models.kernels import jit
 
 SOURCE = """
 from collections import namedtuple
-from bosphorus.simulator.learning.kernels.jit import kernel
+from bosphorus.simulator.learning.models.kernels.jit import kernel
 {name} = namedtuple('{name}', 'value')
 @kernel
 def scale(operand):
@@ -40,7 +40,7 @@ def test_the_hash_covers_every_module_whose_constants_the_kernels_import(monkeyp
         for node in ast.parse(file.read_bytes()).body
         if isinstance(node, ast.ImportFrom)
         and node.module.startswith('bosphorus.simulator.')
-        and not node.module.startswith('bosphorus.simulator.learning.kernels')
+        and not node.module.startswith('bosphorus.simulator.learning.models.kernels')
         and any(alias.name.isupper() for alias in node.names)
     }
     hashed = set()

@@ -8,15 +8,15 @@ import pytest
 from bosphorus.simulator.diagnostics.errors import DataError
 from bosphorus.simulator.learning import Task
 from bosphorus.simulator.learning.arrays import freeze_array
-from bosphorus.simulator.learning.kernels import convolution as convolution_kernels
-from bosphorus.simulator.learning.kernels import dense_gradients, feature_maps
-from bosphorus.simulator.learning.kernels.layer_fusion import fuse_layers
 from bosphorus.simulator.learning.models.activations import activation
 from bosphorus.simulator.learning.models.cnn import cnn
 from bosphorus.simulator.learning.models.convolution import convolution, pool
+from bosphorus.simulator.learning.models.kernels import convolution as convolution_kernels
+from bosphorus.simulator.learning.models.kernels import dense_gradients, feature_maps
+from bosphorus.simulator.learning.models.kernels.layer_fusion import fuse_layers
 from bosphorus.simulator.learning.models.layer import Context, sequence
 from bosphorus.simulator.learning.models.normalization import batch_norm
-from bosphorus.simulator.learning.torch_backend.network import by_torch
+from bosphorus.simulator.learning.torch_backend.networks.network import by_torch
 
 CONVOLUTIONS = [  # inputs, channels, kernel size, stride, padding
     ((1, 1, 1), 1, 1, 1, 'same'),

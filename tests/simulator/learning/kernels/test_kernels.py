@@ -12,14 +12,14 @@ from bosphorus.simulator.learning import Task
 from bosphorus.simulator.learning.arrays import freeze_array
 from bosphorus.simulator.learning.data import Samples
 from bosphorus.simulator.learning.gradients.pool import GradientPool
-from bosphorus.simulator.learning.kernels import convolution as convolution_kernels
-from bosphorus.simulator.learning.kernels import lstm as lstm_kernels
-from bosphorus.simulator.learning.kernels import mlp as mlp_kernels
-from bosphorus.simulator.learning.kernels import updates
-from bosphorus.simulator.learning.kernels.layer_fusion import fuse_layers
-from bosphorus.simulator.learning.kernels.recurrence import CompiledRecurrence
 from bosphorus.simulator.learning.models.cnn import cnn
 from bosphorus.simulator.learning.models.convolution import convolution, pool
+from bosphorus.simulator.learning.models.kernels import convolution as convolution_kernels
+from bosphorus.simulator.learning.models.kernels import lstm as lstm_kernels
+from bosphorus.simulator.learning.models.kernels import mlp as mlp_kernels
+from bosphorus.simulator.learning.models.kernels import updates
+from bosphorus.simulator.learning.models.kernels.layer_fusion import fuse_layers
+from bosphorus.simulator.learning.models.kernels.recurrence import CompiledRecurrence
 from bosphorus.simulator.learning.models.layer import Context, sequence
 from bosphorus.simulator.learning.models.linear import linear
 from bosphorus.simulator.learning.models.mlp import mlp
@@ -31,7 +31,7 @@ from bosphorus.simulator.learning.sums import (
     mean_in_float64,
     sum_in_order,
 )
-from bosphorus.simulator.learning.torch_backend.network import by_torch
+from bosphorus.simulator.learning.torch_backend.networks.network import by_torch
 
 IMAGES = Task((13, 10, 3), 4)
 SERIES = Task((6, 3), 4)
@@ -264,7 +264,7 @@ from bosphorus.simulator.seeds import Seeds
 learning = Learning.draw(digits, iid, mlp, workers=16, seeds=Seeds(1))
 pending = [learning.request_steps(worker, learning.initial, 2, sgd()) for worker in range(16)]
 pending[0].value
-print('bosphorus.simulator.learning.kernels.jit' in sys.modules)  # every model's kernel imports it
+print('bosphorus.simulator.learning.models.kernels.jit' in sys.modules)  # every model's kernel imports it
 """
 
 

@@ -20,7 +20,7 @@ from bosphorus.simulator.learning.models.network import Network, compiled_mlp
 from bosphorus.simulator.learning.models.normalization import batch_norm, dropout
 from bosphorus.simulator.learning.optimizers.adaptive import adam, adamw
 from bosphorus.simulator.learning.optimizers.descent import sgd
-from bosphorus.simulator.learning.torch_backend.network import by_torch
+from bosphorus.simulator.learning.torch_backend.networks.network import by_torch
 from bosphorus.simulator.training.lazy.optimizers import wrap_optimizer
 
 TASK = Task((331,), 19)

@@ -7,14 +7,14 @@ import numpy as np
 import pytest
 
 from bosphorus.simulator.learning import Task
-from bosphorus.simulator.learning.kernels import gru as gru_kernels
-from bosphorus.simulator.learning.kernels import lstm as lstm_kernels
-from bosphorus.simulator.learning.kernels import rnn as rnn_kernels
 from bosphorus.simulator.learning.models.activations import CURVES
 from bosphorus.simulator.learning.models.initialization import zeros
+from bosphorus.simulator.learning.models.kernels import gru as gru_kernels
+from bosphorus.simulator.learning.models.kernels import lstm as lstm_kernels
+from bosphorus.simulator.learning.models.kernels import rnn as rnn_kernels
 from bosphorus.simulator.learning.models.recurrent import gru_cell, layers, lstm_cell, rnn_cell
 from bosphorus.simulator.learning.models.recurrent_networks import gru, lstm, rnn
-from bosphorus.simulator.learning.torch_backend.network import by_torch
+from bosphorus.simulator.learning.torch_backend.networks.network import by_torch
 
 SERIES = Task((6, 3), 4)
 TOKENS = Task((7,), 9, tokens=9, steps=7, causal=True)

@@ -6,8 +6,8 @@ import numpy as np
 import pytest
 from numba import njit
 
-from bosphorus.simulator.learning.kernels.simd import LANES, at
-from bosphorus.simulator.learning.kernels.strided import add_product, as_is
+from bosphorus.simulator.learning.models.kernels.simd import LANES, at
+from bosphorus.simulator.learning.models.kernels.strided import add_product, as_is
 
 
 @pytest.mark.slow

@@ -5,8 +5,8 @@ from itertools import product
 import numpy as np
 import pytest
 
-from bosphorus.simulator.learning.kernels.jit import read_only
-from bosphorus.simulator.learning.kernels.transpose import transpose_matrix
+from bosphorus.simulator.learning.models.kernels.jit import read_only
+from bosphorus.simulator.learning.models.kernels.transpose import transpose_matrix
 
 
 @pytest.mark.slow

@@ -8,7 +8,7 @@ import pytest
 
 NORMALIZE = """
 import numpy as np
-from bosphorus.simulator.learning.kernels import vector_operations
+from bosphorus.simulator.learning.models.kernels import vector_operations
 
 rng = np.random.default_rng(0)
 rows, upstream = (rng.standard_normal((2, 30, 37), np.float32) for _ in range(2))

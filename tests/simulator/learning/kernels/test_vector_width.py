@@ -14,7 +14,7 @@ import pytest
 from numba import config, njit
 
 from bosphorus.simulator.host.processor import vector_bits
-from bosphorus.simulator.learning.kernels.simd import (
+from bosphorus.simulator.learning.models.kernels.simd import (
     LANES,
     at,
     fma,
@@ -80,7 +80,7 @@ def test_partial_loads_and_stores_touch_only_the_first_lanes():
 def test_the_kernels_pass_their_tests_with_256_bit_vectors(tmp_path):
     """The cache folder is the usual one, which also holds the 512-bit kernels."""
     environment = os.environ | AVX2
-    lanes = 'from bosphorus.simulator.learning.kernels.simd import LANES; print(LANES)'
+    lanes = 'from bosphorus.simulator.learning.models.kernels.simd import LANES; print(LANES)'
     assert subprocess.check_output([sys.executable, '-c', lanes], env=environment).strip() == b'8'
     selection = '-m', 'not torch', '-k', 'not freshly_compiled and not loads_no_kernel'
     options = *selection, '-p', 'no:cacheprovider', f'--basetemp={tmp_path}'

@@ -5,9 +5,9 @@ import pytest
 
 from bosphorus.simulator.diagnostics.errors import DataError
 from bosphorus.simulator.diagnostics.notices import collect_warnings
-from bosphorus.simulator.learning.kernels.layer_fusion import fuse_layers
 from bosphorus.simulator.learning.models import Task
 from bosphorus.simulator.learning.models.dense_blocks import mlp_blocks
+from bosphorus.simulator.learning.models.kernels.layer_fusion import fuse_layers
 from bosphorus.simulator.registry import MODELS
 
 MNIST = Task((28, 28), 10)
@@ -95,7 +95,7 @@ def test_mnist_cnn_has_the_gradient_of_the_published_network():
 def test_a_resnet_without_pytorch_names_the_command_that_installs_it(monkeypatch):
     monkeypatch.setitem(sys.modules, 'torch', None)
     monkeypatch.delitem(
-        sys.modules, 'bosphorus.simulator.learning.torch_backend.resnet', raising=False
+        sys.modules, 'bosphorus.simulator.learning.torch_backend.networks.resnet', raising=False
     )
     with pytest.raises(DataError, match='`pip install torch`'):
         MODELS['resnet20'](MNIST)

@@ -103,7 +103,7 @@ def test_adaptive_optimizers_match_torch(name, options, theirs, their_options):
 
 
 def test_adam_is_compiled_once_for_writable_and_read_only_arrays():
-    from bosphorus.simulator.learning.kernels import vector_operations
+    from bosphorus.simulator.learning.models.kernels import vector_operations
 
     init, update = adam(lr=0.1)
     mine, shared = np.ones((2, 3)), freeze_array(np.ones((2, 3)))

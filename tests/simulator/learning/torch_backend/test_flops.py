@@ -5,8 +5,8 @@ from click.testing import CliRunner
 
 import bosphorus
 from bosphorus.simulator.cli.export import export
-from bosphorus.simulator.learning.torch_backend.flops import formulas
-from bosphorus.simulator.learning.torch_backend.flops.counter import FlopCounter
+from bosphorus.simulator.learning.torch_backend.preparation.flops import formulas
+from bosphorus.simulator.learning.torch_backend.preparation.flops.counter import FlopCounter
 
 torch = pytest.importorskip('torch', reason='for `make test-torch`')
 

@@ -6,7 +6,7 @@ import numpy as np
 import pytest
 
 import bosphorus
-from bosphorus.simulator.learning.torch_backend.flops.counter import FlopCounter
+from bosphorus.simulator.learning.torch_backend.preparation.flops.counter import FlopCounter
 
 torch = pytest.importorskip('torch', reason='for `make test-torch`')
 

@@ -5,7 +5,7 @@ import random
 import numpy as np
 import pytest
 
-from bosphorus.simulator.learning.torch_backend.seeding import GeneratorWatch, seeded
+from bosphorus.simulator.host.seeding import GeneratorWatch, seeded
 
 
 @pytest.mark.parametrize('sample', [np.random.rand, np.random.randn, random.random])

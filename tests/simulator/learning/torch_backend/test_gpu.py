@@ -17,14 +17,14 @@ from bosphorus.plugin import algorithm
 from bosphorus.simulator.diagnostics.errors import BosphorusError, RunFolderError
 from bosphorus.simulator.diagnostics.tracebacks import described_error
 from bosphorus.simulator.host.devices import device_type, using_device
+from bosphorus.simulator.host.seeding import generator_states, seeded
 from bosphorus.simulator.learning.task import Task
-from bosphorus.simulator.learning.torch_backend import device as transfers
-from bosphorus.simulator.learning.torch_backend import placement
-from bosphorus.simulator.learning.torch_backend.flops.counter import FlopCounter
-from bosphorus.simulator.learning.torch_backend.inputs import TrainingData, training_on
-from bosphorus.simulator.learning.torch_backend.placement import computing_on
-from bosphorus.simulator.learning.torch_backend.presets import resnet20
-from bosphorus.simulator.learning.torch_backend.seeding import generator_states, seeded
+from bosphorus.simulator.learning.torch_backend.basics import device as transfers
+from bosphorus.simulator.learning.torch_backend.networks.presets import resnet20
+from bosphorus.simulator.learning.torch_backend.preparation.flops.counter import FlopCounter
+from bosphorus.simulator.learning.torch_backend.preparation.inputs import TrainingData, training_on
+from bosphorus.simulator.learning.torch_backend.state import placement
+from bosphorus.simulator.learning.torch_backend.state.placement import computing_on
 from bosphorus.simulator.learning.torch_backend.workers.copies import is_stock
 from bosphorus.simulator.registry.plugins import use_plugins
 from tests.recorded_warnings import recorded_warnings

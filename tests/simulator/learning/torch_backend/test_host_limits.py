@@ -40,7 +40,9 @@ def test_a_study_names_the_device_once_if_pytorch_computes(run, monkeypatch):
 def test_a_resnet_that_cannot_be_allocated_is_rejected(run, monkeypatch, free):
     monkeypatch.setattr('bosphorus.simulator.host.memory.free_memory', lambda: free)
     build = allocate_too_much if free > 1e10 else lambda *_, **__: pytest.fail('It was built')
-    monkeypatch.setattr('bosphorus.simulator.learning.torch_backend.resnet.build_resnet', build)
+    monkeypatch.setattr(
+        'bosphorus.simulator.learning.torch_backend.networks.resnet.build_resnet', build
+    )
     result = run('{resnet18: {width: 512}}')
     assert result.exit_code == 2
     assert 'several copies of about 2.8' in result.stderr  # GB, or 64 times the usual 44.7 MB

@@ -17,9 +17,9 @@ from bosphorus.simulator.learning.models.layer import fixed, flatten
 from bosphorus.simulator.learning.models.losses import SQUARED_ERROR
 from bosphorus.simulator.learning.models.network import Network
 from bosphorus.simulator.learning.samples.distillation import distillation_loss
-from bosphorus.simulator.learning.torch_backend.composite import EQUIVALENTS
-from bosphorus.simulator.learning.torch_backend.network import by_torch
-from bosphorus.simulator.learning.torch_backend.sequences import CELLS
+from bosphorus.simulator.learning.torch_backend.networks.composite import EQUIVALENTS
+from bosphorus.simulator.learning.torch_backend.networks.network import by_torch
+from bosphorus.simulator.learning.torch_backend.networks.sequences import CELLS
 from bosphorus.simulator.registry import MODELS
 
 IMAGES, NEXT = Task((9, 7, 3), 4), Task((12,), 20, tokens=20, steps=12, causal=True)

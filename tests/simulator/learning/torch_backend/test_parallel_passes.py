@@ -10,12 +10,12 @@ import pytest
 
 import bosphorus
 from bosphorus.simulator.host import threads
+from bosphorus.simulator.host.seeding import seeded
 from bosphorus.simulator.learning.data.dataset import Samples
 from bosphorus.simulator.learning.task import Task
 from bosphorus.simulator.learning.torch_backend.instance import as_trainable
 from bosphorus.simulator.learning.torch_backend.model import TorchModel
 from bosphorus.simulator.learning.torch_backend.scoring import parallel_passes
-from bosphorus.simulator.learning.torch_backend.seeding import seeded
 from bosphorus.simulator.learning.torch_backend.workers import copies
 
 torch = pytest.importorskip('torch', reason='for `make test-torch`')

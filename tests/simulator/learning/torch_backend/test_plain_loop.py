@@ -12,7 +12,7 @@ import bosphorus
 from bosphorus.simulator.diagnostics.errors import BosphorusError, DataError
 from bosphorus.simulator.diagnostics.notices import collect_warnings
 from bosphorus.simulator.learning import Task
-from bosphorus.simulator.learning.torch_backend.detection import optimizer_for
+from bosphorus.simulator.learning.detection import optimizer_for
 from bosphorus.simulator.learning.torch_backend.model import build_plugin_model
 from bosphorus.simulator.learning.torch_backend.optimizers.update import TorchUpdate
 

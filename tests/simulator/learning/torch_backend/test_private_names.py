@@ -10,7 +10,7 @@ import pytest
 import bosphorus
 from bosphorus import simulator
 from bosphorus.simulator.host import torch_internals
-from bosphorus.simulator.learning.torch_backend.flops.counter import FlopCounter
+from bosphorus.simulator.learning.torch_backend.preparation.flops.counter import FlopCounter
 
 torch = pytest.importorskip('torch', reason='for `make test-torch`')
 

@@ -9,9 +9,9 @@ from types import ModuleType, SimpleNamespace
 
 import pytest
 
-from bosphorus.simulator.learning.torch_backend.twins import screening
-from bosphorus.simulator.learning.torch_backend.twins.confinement import Confinement, StandIn
-from bosphorus.simulator.learning.torch_backend.twins.screening import NoTwinError
+from bosphorus.simulator.learning.torch_backend.proofs import screening
+from bosphorus.simulator.learning.torch_backend.proofs.confinement import Confinement, StandIn
+from bosphorus.simulator.learning.torch_backend.proofs.screening import NoTwinError
 
 MOCK_LAYERS = """
 class Module:

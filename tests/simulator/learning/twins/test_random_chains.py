@@ -12,8 +12,8 @@ import numpy as np
 import pytest
 
 from bosphorus.simulator.learning.task import Task
-from bosphorus.simulator.learning.torch_backend.inputs import TrainingData, training_on
 from bosphorus.simulator.learning.torch_backend.model import build_plugin_model
+from bosphorus.simulator.learning.torch_backend.preparation.inputs import TrainingData, training_on
 
 torch = pytest.importorskip('torch', reason='for `make test-torch`')
 pytestmark = [pytest.mark.torch, pytest.mark.usefixtures('on_cpu')]

@@ -14,10 +14,11 @@ from bosphorus.plugin import Optimizer, algorithm
 from bosphorus.simulator.cli.check import check
 from bosphorus.simulator.learning.data import Samples
 from bosphorus.simulator.learning.gradients import requests
-from bosphorus.simulator.learning.kernels.mlp import CompiledMlp
+from bosphorus.simulator.learning.models.kernels.mlp import CompiledMlp
 from bosphorus.simulator.learning.task import Task
+from bosphorus.simulator.learning.torch_backend.engines.twins import chain
 from bosphorus.simulator.learning.torch_backend.model import build_plugin_model
-from bosphorus.simulator.learning.torch_backend.twins import chain, screening
+from bosphorus.simulator.learning.torch_backend.proofs import screening
 from bosphorus.simulator.registry.interactive import Component
 from bosphorus.simulator.registry.plugins import use_plugins
 from tests.simulator.learning.twins.runs import assert_same_outcome, scenario, train

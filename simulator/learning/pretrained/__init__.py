@@ -1,1 +1,0 @@
-"""Pretrained models and tokenizers from Hugging Face (requires ``bosphorus[transformers]``)."""

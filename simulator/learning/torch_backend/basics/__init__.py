@@ -1,0 +1,1 @@
+"""The compute device, and how to recognize and read the objects of PyTorch's libraries."""

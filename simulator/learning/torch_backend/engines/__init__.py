@@ -1,0 +1,1 @@
+"""The ways to compute a module's requests. `selection` chooses among them."""

@@ -1,0 +1,1 @@
+"""The tensors that a checkpoint holds besides the trained vector."""
