@@ -13,7 +13,7 @@ from bosphorus.simulator.assembly.trained import Trained
 from bosphorus.simulator.assembly.weights import named_tensors, write_tensors
 from bosphorus.simulator.diagnostics.errors import DataError
 from bosphorus.simulator.learning.data.pretrained_source import ADAPTER_CONFIG
-from bosphorus.simulator.learning.detection import is_torch_model
+from bosphorus.simulator.learning.torch_backend.detection import is_torch_model
 from bosphorus.simulator.recording.files import write_text
 from bosphorus.simulator.results.provenance import located_path
 from bosphorus.simulator.results.stored_paths import stored_path
@@ -69,4 +69,4 @@ def _rebuild(file: Path, arrays: Mapping[str, NDArray[Any]]) -> str | None:
     if not str(arrays.get('root', '')).startswith('PeftModel'):
         return None
     model = Trained.of(file, 0).model
-    return model.describe_adapter() if is_torch_model(model) else None
+    return model.tensors.describe_adapter() if is_torch_model(model) else None

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from bosphorus.simulator.keys.schema import Scenario
-from bosphorus.simulator.learning.detection import metric_directions
+from bosphorus.simulator.learning.torch_backend.detection import metric_directions
 from bosphorus.simulator.results.schema.entries import Direction
 
 

@@ -23,7 +23,7 @@ from bosphorus.simulator.cluster.time_series import apply_profiles
 from bosphorus.simulator.diagnostics.errors import DataError, PluginError
 from bosphorus.simulator.keys.schema import Learning as LearningSection
 from bosphorus.simulator.learning import Learning, Optimizer
-from bosphorus.simulator.learning.detection import (
+from bosphorus.simulator.learning.torch_backend.detection import (
     is_torch_model,
     optimizer_for,
 )
@@ -140,7 +140,10 @@ def check_initial_loss(choice: Choice, learning: Learning) -> None:
         defined_at(choice.function),
     )
     try:
-        with np.errstate(all='ignore'), model.trial() if is_torch_model(model) else nullcontext():
+        with (
+            np.errstate(all='ignore'),
+            model.workers.trial() if is_torch_model(model) else nullcontext(),
+        ):
             result = model.losses_and_gradients(start, *batch, noise)
     except DataError as error:
         raise PluginError(f'{where}{choice.name} (model): {error}') from error

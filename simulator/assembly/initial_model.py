@@ -14,7 +14,7 @@ from bosphorus.simulator.assembly.weights import SUFFIX
 from bosphorus.simulator.diagnostics.errors import BosphorusError, DataError
 from bosphorus.simulator.keys.schema import Learning as Section
 from bosphorus.simulator.learning import Dataset, Learning, Model
-from bosphorus.simulator.learning.models.layout import (
+from bosphorus.simulator.learning.layout import (
     check_axis_order,
     check_same,
     check_vocabulary,
@@ -44,7 +44,7 @@ def check_start(section: Section, seed: int, model: Model, data: Dataset) -> Non
     if is_pending_run(path):
         return
     file = find_model_file(path, seed)
-    from bosphorus.simulator.learning.torch_backend.networks.adapters import complete_adapter
+    from bosphorus.simulator.learning.pretrained.adapters import complete_adapter
 
     arrays = complete_adapter(model, read_model(file), file)
     check_vocabulary(data.vocabulary, arrays)
@@ -132,7 +132,7 @@ def start_from(section: Section, seed: int, learning: Learning) -> None:
         file = find_model_file(Path(section.start or ''), seed)
         check_unseen(file, section, learning.data)
         _reject_other_split(file, section, seed)
-        from bosphorus.simulator.learning.torch_backend.networks.adapters import complete_adapter
+        from bosphorus.simulator.learning.pretrained.adapters import complete_adapter
 
         arrays = complete_adapter(learning.model, read_model(file), file)
         learning.start_from(arrays, fitting=section.start_layers == 'fitting')

@@ -13,7 +13,6 @@ from bosphorus.simulator.keys.schema import Learning as Section
 from bosphorus.simulator.keys.sections.batches import batch_sizes
 from bosphorus.simulator.learning import Dataset, Learning, Model, Regularization
 from bosphorus.simulator.learning import regularization as regularization_
-from bosphorus.simulator.learning.detection import is_torch_model
 from bosphorus.simulator.learning.gradients.fresh_batches import CropAndFlip
 from bosphorus.simulator.learning.learning import deal
 from bosphorus.simulator.learning.models.network import Network, evaluate_in_threads
@@ -22,6 +21,7 @@ from bosphorus.simulator.learning.samples.augmentation import Augmentation
 from bosphorus.simulator.learning.samples.client_validation import with_validation_as_test
 from bosphorus.simulator.learning.samples.distillation import check_student, prepare_distillation
 from bosphorus.simulator.learning.samples.held_out import with_borrowers
+from bosphorus.simulator.learning.torch_backend.detection import is_torch_model
 from bosphorus.simulator.seeds import Seeds
 from bosphorus.simulator.training import Scale
 
@@ -97,11 +97,13 @@ def assemble_learning(
         convert_to_backend(section, model),
         batch_sizes(section.batch_size, len(shards), gpus),
     )
-    if section.eval_batch_size and (isinstance(model, Network) or is_torch_model(model)):
+    if section.eval_batch_size and isinstance(model, Network):
         model.eval_batch_size = section.eval_batch_size
+    elif section.eval_batch_size and is_torch_model(model):
+        model.scorer.eval_batch_size = section.eval_batch_size
     elif is_torch_model(model):
         largest = max(size or len(shard) for size, shard in zip(batches, shards, strict=True))
-        model.use_default_batch_sizes(largest)
+        model.scorer.use_default_batch_sizes(largest)
     if not section.model.is_custom:  # a user's layer or loss may keep state between calls
         evaluate_in_threads(model)
     return Learning(

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from bosphorus.simulator.assembly.learning import regularization_of
 from bosphorus.simulator.assembly.setup import RunSetup
-from bosphorus.simulator.learning.detection import is_torch_model
+from bosphorus.simulator.learning.torch_backend.detection import is_torch_model
 from bosphorus.simulator.training import Scoreboard
 from bosphorus.simulator.training.basics.options import shared_option
 from bosphorus.simulator.training.measurement.monitors import Monitor

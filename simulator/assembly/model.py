@@ -10,7 +10,7 @@ from bosphorus.simulator.diagnostics.errors import BosphorusError, DataError, Pl
 from bosphorus.simulator.keys.schema import Learning as Section
 from bosphorus.simulator.keys.sections.batches import written_sizes
 from bosphorus.simulator.learning import Dataset, Model
-from bosphorus.simulator.learning.detection import is_torch_model
+from bosphorus.simulator.learning.torch_backend.detection import is_torch_model
 from bosphorus.simulator.learning.torch_backend.preparation.inputs import TrainingData, training_on
 from bosphorus.simulator.learning.torch_backend.rounds import Plan
 

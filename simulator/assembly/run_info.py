@@ -15,9 +15,9 @@ from bosphorus.simulator.assembly.speeds import predicted_gpu
 from bosphorus.simulator.diagnostics.errors import DataError
 from bosphorus.simulator.keys.schema import Scenario
 from bosphorus.simulator.keys.sections.batches import batch_sizes
-from bosphorus.simulator.learning.detection import optimizer_for
 from bosphorus.simulator.learning.optimizers.optimizer import needs_module
 from bosphorus.simulator.learning.samples.token_counts import mean_tokens, predicts_next_token
+from bosphorus.simulator.learning.torch_backend.detection import optimizer_for
 from bosphorus.simulator.training import RunInfo
 from bosphorus.simulator.training.basics.footprint.memory import moments_of
 from bosphorus.simulator.training.basics.run_info import nodes_with

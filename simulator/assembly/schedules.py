@@ -4,9 +4,9 @@ from __future__ import annotations
 
 from bosphorus.simulator.keys.schema import Learning
 from bosphorus.simulator.learning import Optimizer, Schedule
-from bosphorus.simulator.learning.detection import is_torch_schedule
 from bosphorus.simulator.learning.optimizers.optimizer import module_update, needs_module
 from bosphorus.simulator.learning.optimizers.schedules import unit_factor
+from bosphorus.simulator.learning.torch_backend.detection import is_torch_schedule
 
 
 def scheduled_optimizer(section: Learning) -> Optimizer:

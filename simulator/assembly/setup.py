@@ -32,11 +32,11 @@ from bosphorus.simulator.keys.schema import Scenario
 from bosphorus.simulator.keys.sections.batches import batch_sizes
 from bosphorus.simulator.learning import Dataset, Model
 from bosphorus.simulator.learning.data.downloads import NotDownloadedError
-from bosphorus.simulator.learning.detection import is_torch_model
 from bosphorus.simulator.learning.models.network import Network
 from bosphorus.simulator.learning.partitions import Shards
 from bosphorus.simulator.learning.samples.token_counts import mean_tokens, predicts_next_token
 from bosphorus.simulator.learning.task import check_input_type, naming_many_features
+from bosphorus.simulator.learning.torch_backend.detection import is_torch_model
 from bosphorus.simulator.learning.torch_backend.rounds import Plan
 from bosphorus.simulator.seeds import Seeds
 from bosphorus.simulator.training import RunInfo
@@ -188,7 +188,7 @@ class RunSetup:
         if isinstance(model, Network):
             check_input_type(section.model.name, dataset.task)
         if accuracy_keys(self.scenario) and is_torch_model(model):
-            model.require_accuracy()
+            model.scorer.require_accuracy()
         return model
 
     @cached_property

@@ -19,8 +19,8 @@ from bosphorus.simulator.keys.sections.devices import Device, WithPreset
 from bosphorus.simulator.keys.sections.overrides import DeviceOverride
 from bosphorus.simulator.learning import Model
 from bosphorus.simulator.learning.arrays import Floats
-from bosphorus.simulator.learning.detection import is_torch_model
 from bosphorus.simulator.learning.models.gradient_cost import PASSES_PER_GRADIENT
+from bosphorus.simulator.learning.torch_backend.detection import is_torch_model
 from bosphorus.simulator.training.basics.gpus.single_gpu import step_seconds
 
 FULL_BATCH_SIZE = 1024  # stands for a whole shard, for which fixed costs are negligible

@@ -24,7 +24,7 @@ from bosphorus.simulator.keys.schema import Scenario
 from bosphorus.simulator.learning import Dataset, Model, Task
 from bosphorus.simulator.learning.arrays import Floats
 from bosphorus.simulator.learning.data.downloads import without_downloads
-from bosphorus.simulator.learning.models.layout import (
+from bosphorus.simulator.learning.layout import (
     FORMER_LAYOUT,
     check_axis_order,
     layout,

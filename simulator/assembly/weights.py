@@ -11,7 +11,7 @@ from numpy.typing import NDArray
 
 from bosphorus.simulator.diagnostics.errors import DataError
 from bosphorus.simulator.host.atomic import prepare_output, replacing
-from bosphorus.simulator.learning.models.layout import cut
+from bosphorus.simulator.learning.layout import cut
 from bosphorus.simulator.recording.files import make_folder
 
 SUFFIX = '.safetensors'

@@ -210,16 +210,17 @@ def _describe_run_without_data(spec: RunSpec) -> dict[str, Any]:
 
 def _module_path(spec: RunSpec, model: object) -> str | None:
     """Say whether the built-in kernels or PyTorch train a user's module, and why."""
-    from bosphorus.simulator.learning.detection import is_torch_model
+    from bosphorus.simulator.learning.torch_backend.detection import is_torch_model
 
     section = spec.scenario.learning
     if not (section and section.model.is_custom and is_torch_model(model)):
         return None
-    if model.twin is None:
-        return f'{model.root} trains in PyTorch, because {model.twin_reason}'
+    twin, reason, _ = model.engines.proofs
+    if twin is None:
+        return f'{model.root} trains in PyTorch, because {reason}'
     from bosphorus.simulator.learning.optimizers.optimizer import is_builtin_update
 
-    line = f'{model.root} trains with the built-in kernels, because {model.twin_reason}'
+    line = f'{model.root} trains with the built-in kernels, because {reason}'
     if not is_builtin_update(section.optimizer().update):
         line += '; PyTorch takes over if your optimizer makes local steps or uses the module'
     if spec.scenario.training.is_custom:

@@ -10,8 +10,8 @@ from typing import Any
 
 from bosphorus.simulator.contracts.check import due
 from bosphorus.simulator.learning import Optimizer, Task
-from bosphorus.simulator.learning.detection import is_torch_schedule
 from bosphorus.simulator.learning.optimizers.optimizer import needs_module
+from bosphorus.simulator.learning.torch_backend.detection import is_torch_schedule
 from bosphorus.simulator.registry import CATALOGUES, KINDS, OPTIMIZERS, SCHEDULES
 from bosphorus.simulator.registry.interactive import in_memory
 from bosphorus.simulator.scenario.reading.python.values import Converter

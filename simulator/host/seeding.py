@@ -12,10 +12,10 @@ from threading import RLock
 from typing import Any
 
 import numpy as np
+from numpy.typing import NDArray
 
 from bosphorus.simulator.host.devices import active_accelerators
 from bosphorus.simulator.host.process import process_wide
-from bosphorus.simulator.learning.arrays import Floats
 
 _NUMPY: Any = np.random
 GLOBAL_STATE = RLock()
@@ -100,7 +100,7 @@ def _torch_modules() -> list[Any]:
     return [torch, *active_accelerators()] if torch else []
 
 
-def seed_of(noise: Floats | None) -> int:
+def seed_of(noise: NDArray[Any] | None) -> int:
     """Derive a seed from the random numbers that a worker has sampled for one batch."""
     if noise is None:
         return 0

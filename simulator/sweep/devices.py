@@ -19,7 +19,7 @@ from bosphorus.simulator.host.devices import (
     names_accelerator,
     using_device,
 )
-from bosphorus.simulator.learning.detection import is_torch_model
+from bosphorus.simulator.learning.torch_backend.detection import is_torch_model
 from bosphorus.simulator.results.traces import read_manifest
 from bosphorus.simulator.scenario import RunSpec
 from bosphorus.simulator.sweep.job import Job, Outcome

@@ -131,6 +131,6 @@ def _seconds_per_sample(setup: RunSetup) -> float:
         assert learning is not None  # noqa: S101 - it has a workload
         ends: list[float] = []  # the first gradient only warms up
         while not ends or ends[-1] - ends[0] < TIMED_SECONDS:
-            _ = learning.request(0, learning.initial).value
+            learning.gradients([0], learning.initial)
             ends.append(monotonic())
     return (ends[-1] - ends[0]) / (len(ends) - 1) / learning.batch(0)

@@ -10,7 +10,7 @@ import pytest
 from threadpoolctl import threadpool_limits
 
 from bosphorus.simulator.host import threads
-from bosphorus.simulator.learning.gradients import requests
+from bosphorus.simulator.learning.gradients import threads as gradient_threads
 from tests.benchmarks.timing import count_calls
 
 RECORDED_CALLS = Path(__file__).with_name('calls.json')
@@ -74,7 +74,7 @@ def one_thread(monkeypatch):
 @pytest.fixture
 def no_worker_threads(one_thread, monkeypatch):
     """Also compute all workers on the main thread."""
-    monkeypatch.setattr(requests, '_threads', lambda: None)
+    monkeypatch.setattr(gradient_threads, '_threads', lambda: None)
 
 
 @pytest.fixture

@@ -9,7 +9,7 @@ import pytest
 from threadpoolctl import threadpool_limits
 
 import bosphorus
-from bosphorus.simulator.learning.gradients import requests
+from bosphorus.simulator.learning.gradients import threads as gradient_threads
 from bosphorus.simulator.learning.torch_backend.scoring import parallel_passes
 from tests.benchmarks.timing import print_ratio
 
@@ -49,7 +49,7 @@ def test_speedup_of_two_cores_over_one(benchmark, name, tmp_path, monkeypatch):
     }
 
     def run(threads, folder):
-        monkeypatch.setattr(requests, '_threads', lambda: threads)
+        monkeypatch.setattr(gradient_threads, '_threads', lambda: threads)
         start = perf_counter()
         [run_folder] = bosphorus.run(scenario, out=tmp_path / folder, progress=False).folders
         return perf_counter() - start, (run_folder / 'model.npz').read_bytes()

@@ -18,6 +18,7 @@ from bosphorus.simulator.seeds import Seeds
 from bosphorus.simulator.training import Every, Experiment, Scoreboard, Stop
 from bosphorus.simulator.training.basics.adversary import Adversary, Attackers
 from tests.benchmarks.timing import print_ratio
+from tests.computed import next_gradient
 
 WORKERS, SERVERS, F_WORKERS, F_SERVERS, ROUNDS, RATE = 18, 6, 5, 1, 40, 0.2
 
@@ -69,7 +70,7 @@ def by_hand():
         for worker in range(WORKERS):
             quorum = rng.permutation(SERVERS)[: SERVERS - F_SERVERS]
             middle = np.median([told[k] for k in quorum], axis=0).astype(np.float32)
-            gradients.append(learning.request(worker, middle).value)
+            gradients.append(next_gradient(learning, worker, middle))
         sent = [-each if k < F_WORKERS else each for k, each in enumerate(gradients)]
         moved = []
         for own in models:

@@ -10,6 +10,7 @@ from bosphorus.simulator.learning.optimizers.descent import sgd
 from bosphorus.simulator.learning.partitions import iid
 from bosphorus.simulator.seeds import Seeds
 from tests.benchmarks.timing import print_ratio
+from tests.computed import next_request
 
 CLIENTS, STEPS, BATCH, RATE, TURNS = 100, 10, 32, 0.1, 10
 
@@ -42,10 +43,10 @@ def test_speed_of_ten_local_steps_of_100_clients(guard, slopes_by_hand, in_turns
 
     def ours():
         walks = [
-            learning.request_steps(client, learning.initial, STEPS, descent)
+            next_request(learning, client, learning.initial, STEPS, descent)
             for client in range(CLIENTS)
         ]
-        return np.mean([walk.value for walk in walks], axis=0)
+        return np.mean([walk.value for walk in learning.pool.compute(walks)], axis=0)
 
     def loop():
         clients = [lone_client(slopes_by_hand, learning.initial, *mine, rng) for mine in held]

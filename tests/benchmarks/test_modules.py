@@ -10,12 +10,13 @@ import pytest
 from bosphorus.simulator.host.process import reproducible_torch
 from bosphorus.simulator.learning import Task
 from bosphorus.simulator.learning.data import Samples
-from bosphorus.simulator.learning.gradients import requests
+from bosphorus.simulator.learning.gradients import threads as gradient_threads
 from bosphorus.simulator.learning.gradients.pool import GradientPool
 from bosphorus.simulator.learning.optimizers.descent import sgd
 from bosphorus.simulator.learning.torch_backend.model import build_plugin_model
 from bosphorus.simulator.learning.torch_backend.preparation.inputs import TrainingData, training_on
 from tests.benchmarks.timing import LoopTimer, RoundTimer, Runs, print_ratio, time_in_turns
+from tests.computed import gradient_on, steps_on
 
 torch = pytest.importorskip('torch')
 nn, functional = torch.nn, torch.nn.functional
@@ -101,7 +102,7 @@ MODULES = {  # the module, its task, the batch size and the steps per task
 
 @pytest.fixture(autouse=True)
 def one_thread_of_torch(one_thread, monkeypatch):
-    monkeypatch.setattr(requests, '_threads', lambda: None)
+    monkeypatch.setattr(gradient_threads, '_threads', lambda: None)
     with reproducible_torch():  # as in a run
         yield
 
@@ -132,12 +133,14 @@ def test_step_of_a_module_against_an_eager_loop(guard, in_turns, name):
     noise = np.zeros((steps, batch, 1), np.float32) if model.noise else None
 
     def local_steps():
-        return pool.request_steps(0, start, batches, optimizer, noise=noise).value
+        return steps_on(pool, 0, start, batches, optimizer, noise=noise).value
 
     def gradients():
         parameters = start
         for rows in batches:
-            gradient = pool.request(0, parameters, rows, None if noise is None else noise[0]).value
+            gradient = gradient_on(
+                pool, 0, parameters, rows, None if noise is None else noise[0]
+            ).value
             parameters = optimizer.update(gradient, (), parameters)[0]
             parameters.setflags(write=False)
 

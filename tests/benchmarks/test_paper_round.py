@@ -16,7 +16,7 @@ from threadpoolctl import threadpool_limits
 
 from bosphorus import run
 from bosphorus.simulator.host import threads
-from bosphorus.simulator.learning.gradients import requests
+from bosphorus.simulator.learning.gradients import threads as gradient_threads
 from bosphorus.simulator.resume.interval import DEFAULT_SECONDS
 from bosphorus.simulator.resume.snapshots import Snapshots
 from tests.benchmarks.synthetic import images
@@ -97,7 +97,7 @@ def measure(model, data, folder, rounds=20):
             starts.append(process_time())
 
     with threadpool_limits(1), pytest.MonkeyPatch.context() as patch:
-        patch.setattr(requests, '_threads', lambda: None)
+        patch.setattr(gradient_threads, '_threads', lambda: None)
         patch.setattr(threads, 'thread_pool', lambda: None)
         patch.setattr(Snapshots, 'round_done', between_rounds)
         run(scenario, out=folder, progress=False)

@@ -7,7 +7,7 @@ from weakref import WeakSet
 import pytest
 
 import bosphorus
-from bosphorus.simulator.learning.gradients import requests
+from bosphorus.simulator.learning.gradients import threads as gradient_threads
 from bosphorus.simulator.training.lazy import stages
 from bosphorus.simulator.training.measurement.progress.scoreboard import Scoreboard
 from tests.long_runs.cases import build_scenario
@@ -59,7 +59,7 @@ def growth_per_worker(tmp_path, monkeypatch):
     """Measure with stages of two workers, as a large model has, but on a single thread."""
     monkeypatch.setattr(stages, 'THREAD_BYTES', 2 * MODEL_BYTES)
     monkeypatch.setattr(stages, 'thread_count', lambda: 1)
-    monkeypatch.setattr(requests, '_threads', lambda: None)
+    monkeypatch.setattr(gradient_threads, '_threads', lambda: None)
 
     def measure(subject, changes):
         simulate(subject, FEW, tmp_path / 'imports', **{'stop.rounds': 2} | changes)
@@ -169,7 +169,7 @@ def test_a_large_module_has_one_copy_per_thread(tmp_path, monkeypatch):
 
     monkeypatch.setattr(model, 'LARGE_BYTES', 0)
     monkeypatch.setattr(copies, 'MEMORY_BUDGET', 0)
-    monkeypatch.setattr(requests, '_threads', lambda: None)
+    monkeypatch.setattr(gradient_threads, '_threads', lambda: None)
     monkeypatch.setattr(Scoreboard, 'round_done', counted)
     simulate('fedavg', FEW, tmp_path, **{'learning.model': lambda: Counted(64, 10)})
     assert max(counts) == 3

@@ -20,11 +20,11 @@ from bosphorus.simulator.diagnostics.errors import DataError
 from bosphorus.simulator.learning.arrays import Floats
 from bosphorus.simulator.learning.data import Dataset, Samples
 from bosphorus.simulator.learning.data.on_demand import as_targets, lazy_inputs
+from bosphorus.simulator.learning.gradients.engine import compute_batch
 from bosphorus.simulator.learning.gradients.requests import (
     GradientRequest,
     Result,
     ResultTuple,
-    compute_batch,
     decay_statistics,
 )
 from bosphorus.simulator.learning.models import Model

@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 from collections.abc import Iterator
-from functools import partial
 from typing import Annotated, Any, NamedTuple
 
 import numpy as np
@@ -121,11 +120,8 @@ class Regularized:
         self.footprint = model.footprint
         if is_module_model(model):
             self.statistics_momentum = model.statistics_momentum
-            self.is_vectorized = model.is_vectorized
-            self.twin = model.twin
-            self.compute_request = partial(model.compute_request, rules=rules)
         self.inner = model
-        self._rules = rules
+        self.rules = rules
         self._is_weight = np.zeros(model.dimension, bool)
         self._is_weight_on_device: DeviceArray | None = None
         for place, _ in _matrices(model):
@@ -147,15 +143,15 @@ class Regularized:
     @DIVERGENCE
     def regularize(self, parameters: Floats, losses: Floats, gradients: Floats) -> None:
         """Add the penalties to *losses* and *gradients*, and clip the gradients, all in place."""
-        if self._rules.penalties:
+        if self.rules.penalties:
             costs, slopes = self.penalty(parameters)
             losses += costs
             gradients += slopes
-        _clip(gradients, self._rules)
+        _clip(gradients, self.rules)
 
     def penalty(self, parameters: Floats) -> tuple[Floats, Floats]:
         """Return the sum of the penalties on *parameters*, of shape (..., d), and its gradient."""
-        l1, l2, *_ = self._rules
+        l1, l2, *_ = self.rules
         if type(parameters) is DeviceArray:
             if self._is_weight_on_device is None:
                 mask = DeviceArray.from_host(self._is_weight, parameters.memory)
@@ -165,11 +161,16 @@ class Regularized:
             weights = parameters * self._is_weight
         costs = l1 * np.abs(weights) + l2 / 2 * weights * weights
         slopes = l1 * np.sign(weights) + l2 * weights
-        if self._rules.nonconvex:
-            cost, slope = nonconvex_penalty(weights, self._rules.nonconvex)
+        if self.rules.nonconvex:
+            cost, slope = nonconvex_penalty(weights, self.rules.nonconvex)
             costs += cost
             slopes += slope
         return costs.sum(axis=-1), slopes
+
+
+def unwrapped(model: Model) -> Model:
+    """Return the model without its regularization."""
+    return model.inner if isinstance(model, Regularized) else model
 
 
 def nonconvex_penalty(weights: Any, factor: float) -> tuple[Any, Any]:

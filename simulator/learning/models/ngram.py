@@ -15,7 +15,6 @@ from bosphorus.simulator.learning.models.evaluation import evaluate
 from bosphorus.simulator.learning.models.losses import CROSS_ENTROPY
 from bosphorus.simulator.learning.models.model import Array, Evaluation, Gradients, Part
 from bosphorus.simulator.learning.models.network import MAX_PARAMETERS
-from bosphorus.simulator.learning.optimizers import Optimizer
 from bosphorus.simulator.learning.task import Task
 
 Smoothing = Literal['witten_bell', 'interpolated', 'additive']
@@ -262,31 +261,6 @@ class Ngram:
             # summing and normalizing one row of counts
             yield Part(f'{order}-gram', place, arrays, 2.0 * steps * self.tokens)
             start = stop
-
-
-def check_counting(optimizer: Optimizer) -> None:
-    """Check that the optimizer's step is proportional to the gradient, as counting requires.
-
-    Raises
-    ------
-    DataError
-        If the optimizer normalizes its steps.
-
-    Examples
-    --------
-    >>> from bosphorus.simulator.learning.optimizers.adaptive import adam
-    >>> check_counting(adam())
-    Traceback (most recent call last):
-    bosphorus.simulator.diagnostics.errors.DataError: This optimizer normalizes its steps, so it \
-cannot accumulate n-gram counts. Use `sgd` with `lr` set to the number of workers.
-    """
-    parameters, counts = np.zeros(2, np.float32), np.array([1, 10], np.float32)
-    moved, _ = optimizer.update(-counts, optimizer.init(parameters), parameters)
-    if not np.allclose(moved, moved[0] * counts, rtol=0.01):
-        raise DataError(
-            'This optimizer normalizes its steps, so it cannot accumulate n-gram counts. Use '
-            '`sgd` with `lr` set to the number of workers.'
-        )
 
 
 def encode_contexts(

@@ -12,8 +12,8 @@ from pydantic import Strict
 from bosphorus.simulator.aliases import Alias, accepts_aliases
 from bosphorus.simulator.device_arrays import DeviceArray
 from bosphorus.simulator.learning.arrays import Floats, freeze_array
+from bosphorus.simulator.learning.models.fused_step import FusedStep
 from bosphorus.simulator.learning.optimizers.optimizer import (
-    FusedStep,
     LearningRate,
     Optimizer,
     State,

@@ -11,6 +11,7 @@ from annotated_types import Ge
 
 from bosphorus.simulator.aliases import Alias
 from bosphorus.simulator.learning.arrays import Floats
+from bosphorus.simulator.learning.models.fused_step import FusedStep
 from bosphorus.simulator.registry.validators import not_finite
 from bosphorus.simulator.signatures.calls import defined_at, warn_of_result
 
@@ -75,25 +76,6 @@ class Position(NamedTuple):
     rounds: int = 0
     steps_per_epoch: int = 1
     steps: int = NEXT_STEP
-
-
-class FusedStep(NamedTuple):
-    """The terms of one SGD or AdamW step, which a kernel applies while it computes the gradient.
-
-    Attributes
-    ----------
-    moments : tuple of array
-        The momentum buffer, or Adam's two moments. The kernel updates them in place.
-    adam : tuple of float
-        The two betas, their bias corrections 1 - beta^t, and epsilon. All are 0 for SGD.
-    """
-
-    lr: float
-    weight_decay: float
-    momentum: float = 0.0
-    nesterov: bool = False
-    moments: tuple[Floats, ...] = ()
-    adam: tuple[float, float, float, float, float] = (0.0, 0.0, 0.0, 0.0, 0.0)
 
 
 Fuse = Callable[[State, float], tuple[FusedStep, State]]

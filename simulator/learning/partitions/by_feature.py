@@ -12,9 +12,9 @@ from bosphorus.simulator.diagnostics.errors import DataError
 from bosphorus.simulator.learning.arrays import freeze_array
 from bosphorus.simulator.learning.data import Dataset, Samples
 from bosphorus.simulator.learning.data.on_demand import lazy_inputs
+from bosphorus.simulator.learning.data.warping import warp_images
 from bosphorus.simulator.learning.partitions.basic import iid
 from bosphorus.simulator.learning.partitions.common import Indices, Labels, Shards
-from bosphorus.simulator.learning.samples.augmentation import warp_images
 from bosphorus.simulator.learning.task import check_channels_last
 from bosphorus.simulator.registry.learning import PartitionProperties
 

@@ -9,10 +9,10 @@ import numpy as np
 
 from bosphorus.simulator.learning.arrays import DIVERGENCE, Floats, Integers
 from bosphorus.simulator.learning.data.dataset import Dataset, Samples
-from bosphorus.simulator.learning.detection import is_torch_model
 from bosphorus.simulator.learning.models.evaluation import labels_and_predictions
 from bosphorus.simulator.learning.models.model import Model
 from bosphorus.simulator.learning.scores.output_scores import forward_in_batches
+from bosphorus.simulator.learning.torch_backend.detection import is_torch_model
 
 MAX_CLASSES: Final = 1000
 
@@ -36,7 +36,7 @@ def classify(model: Model, parameters: Floats, samples: Samples, statistics: Flo
     Outputs that are not finite predict -1.
     """
     if is_torch_model(model):  # its loss decides how the outputs are read
-        return model.classify(parameters, samples, statistics)
+        return model.scorer.classify(parameters, samples, statistics)
     batches = forward_in_batches(model, parameters, statistics, samples)
     return np.concatenate([labels_and_predictions(*batch) for batch in batches], axis=1)
 

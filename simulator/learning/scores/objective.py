@@ -13,6 +13,7 @@ from bosphorus.simulator.learning.data import Samples
 from bosphorus.simulator.learning.gradients.regularization import Regularization, Regularized
 from bosphorus.simulator.learning.learning import Learning
 from bosphorus.simulator.learning.models.network import Network
+from bosphorus.simulator.learning.torch_backend.detection import is_torch_model
 
 BATCH_SIZE = 256  # for a model without an `eval_batch_size`
 
@@ -106,7 +107,8 @@ class Objective:
         data = self._learning.data
         model = self._learning.model
         size: int = getattr(model, 'eval_batch_size', BATCH_SIZE)
-        size = getattr(model, 'gradient_batch_size', None) or size
+        if is_torch_model(model):
+            size = model.scorer.gradient_batch_size or size
         is_padded = data.task.steps and data.train.targets.dtype.kind == 'i'
         # Equal batches avoid a last one with a single sample, which batch normalization rejects.
         for rows in np.array_split(part, -(-len(part) // size)):

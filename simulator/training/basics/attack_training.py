@@ -13,11 +13,11 @@ from bosphorus.simulator.learning import Learning
 from bosphorus.simulator.learning.arrays import Floats, freeze_array
 from bosphorus.simulator.learning.data import Dataset, Samples
 from bosphorus.simulator.learning.data.token_files import is_unread
+from bosphorus.simulator.learning.gradients.engine import compute_batch
 from bosphorus.simulator.learning.gradients.requests import (
     GRADIENT,
     GradientRequest,
     Turn,
-    compute_batch,
 )
 from bosphorus.simulator.learning.models.losses import are_labels
 from bosphorus.simulator.learning.task import NONE

@@ -6,7 +6,7 @@ from collections.abc import Collection
 from typing import Any
 
 from bosphorus.simulator.diagnostics.errors import AlgorithmError
-from bosphorus.simulator.learning.detection import is_torch_model
+from bosphorus.simulator.learning.torch_backend.detection import is_torch_model
 from bosphorus.simulator.training.basics.footprint.scale import Scale
 
 

@@ -9,8 +9,8 @@ import numpy as np
 
 from bosphorus.simulator.diagnostics.messages import Diagnostic
 from bosphorus.simulator.learning.arrays import DIVERGENCE, Floats
-from bosphorus.simulator.learning.detection import is_torch_model
 from bosphorus.simulator.learning.learning import Learning
+from bosphorus.simulator.learning.torch_backend.detection import is_torch_model
 from bosphorus.simulator.training.runtime.runtime import Runtime
 
 SAMPLES = 512  # estimate a mean to 4 % of a standard deviation
@@ -26,7 +26,7 @@ def stale_statistics(runtime: Runtime, *, is_gossip: bool) -> Iterator[str]:
     if not remedy or (parameters := runtime.board.parameters) is None:
         return
     model = learning.model
-    with model.trial() if is_torch_model(model) else nullcontext():
+    with model.workers.trial() if is_torch_model(model) else nullcontext():
         actual = learning.evaluate(parameters)
         statistics = _recompute_statistics(learning, parameters)
         fresh = learning.evaluate_on(learning.data.test, parameters, statistics)

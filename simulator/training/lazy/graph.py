@@ -25,7 +25,8 @@ from bosphorus.simulator.device_arrays import DeviceArray, takes_device_arrays
 from bosphorus.simulator.host.memory import expect_old_garbage
 from bosphorus.simulator.learning import Learning, Optimizer, freeze_array
 from bosphorus.simulator.learning.arrays import DIVERGENCE, Floats
-from bosphorus.simulator.learning.gradients.requests import GRADIENT, MEMORY, Turn
+from bosphorus.simulator.learning.gradients.layers import MEMORY
+from bosphorus.simulator.learning.gradients.requests import GRADIENT, Turn
 from bosphorus.simulator.learning.samples.batches import Indices
 from bosphorus.simulator.training.basics.journal.journal import Journal, checksum_of
 from bosphorus.simulator.training.basics.journal.marks import pure

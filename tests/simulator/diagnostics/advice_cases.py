@@ -601,7 +601,7 @@ changed(
 @case('adjusted_model')
 def checkpoint_with_other_labels(followed):
     pytest.importorskip('transformers')
-    from bosphorus.simulator.learning.torch_backend.networks import pretrained as model
+    from bosphorus.simulator.learning.pretrained import model
 
     config = SimpleNamespace(id2label={0: 'bad', 1: 'good'}, label2id={})
     classes = ('bad', 'good') if followed else ('cat', 'dog')

@@ -6,7 +6,7 @@ import pytest
 from bosphorus.simulator.diagnostics.errors import DataError
 from bosphorus.simulator.learning import Learning, Task
 from bosphorus.simulator.learning.data.shipped import digits
-from bosphorus.simulator.learning.models.layout import check_vocabulary, layout
+from bosphorus.simulator.learning.layout import check_vocabulary, layout
 from bosphorus.simulator.learning.models.linear import linear
 from bosphorus.simulator.learning.models.losses import CROSS_ENTROPY
 from bosphorus.simulator.learning.models.mlp import mlp

@@ -10,6 +10,7 @@ from bosphorus.simulator.learning.models.mlp import mlp
 from bosphorus.simulator.learning.optimizers.descent import sgd
 from bosphorus.simulator.learning.partitions import dirichlet, iid, shared
 from bosphorus.simulator.seeds import Seeds
+from tests.computed import gradient_on, next_gradient, next_steps
 
 
 def draw(seed=7, workers=4, model=linear, **options):
@@ -21,15 +22,15 @@ def test_the_same_seed_gives_the_same_training():
     assert (one.initial == same.initial).all()
     assert not (one.initial == other.initial).all()
     for worker in (2, 0, 2):
-        ours = one.request(worker, one.initial).value
-        assert (ours == same.request(worker, same.initial).value).all()
+        ours = next_gradient(one, worker, one.initial)
+        assert (ours == next_gradient(same, worker, same.initial)).all()
 
 
 def test_a_worker_s_batches_do_not_depend_on_the_others():
     busy, idle = draw(), draw()
     for worker in (1, 2, 3, 1, 1):
-        busy.request(worker, busy.initial)
-    ours, theirs = (learning.request(0, learning.initial).value for learning in (busy, idle))
+        next_gradient(busy, worker, busy.initial)
+    ours, theirs = (next_gradient(learning, 0, learning.initial) for learning in (busy, idle))
     assert (ours == theirs).all()
 
 
@@ -39,8 +40,8 @@ def test_a_worker_s_batches_do_not_depend_on_the_others():
 def test_workers_with_the_same_samples_get_different_batches(model, batch):
     """Neither batches nor, where a batch is all there is, the units that dropout leaves out."""
     learning = Learning.draw(digits, shared, model, workers=2, seeds=Seeds(7), batch=batch)
-    one, other = (learning.request(worker, learning.initial) for worker in range(2))
-    assert (one.value != other.value).any()
+    one, other = learning.gradients(range(2), learning.initial)
+    assert (one != other).any()
 
 
 def test_learning_reports_sizes_and_flops():
@@ -55,7 +56,7 @@ def test_learning_reports_sizes_and_flops():
 def test_a_batch_may_be_the_whole_shard():
     learning = draw(batch=None)
     assert learning.batch(0) == 361
-    first, second = (learning.request(0, learning.initial).value for _ in range(2))
+    first, second = (next_gradient(learning, 0, learning.initial) for _ in range(2))
     assert (first == second).all()
 
 
@@ -63,9 +64,9 @@ def test_local_steps_draw_the_batches_that_gradients_would():
     stepping, walking = draw(), draw()
     parameters, descent = stepping.initial, sgd(lr=0.5)
     for _ in range(5):
-        gradient = stepping.request(1, parameters).value
+        gradient = next_gradient(stepping, 1, parameters)
         parameters, _ = descent.update(gradient, (), parameters)
-    assert (walking.request_steps(1, walking.initial, 5, descent).value == parameters).all()
+    assert (next_steps(walking, 1, walking.initial, 5, descent).value == parameters).all()
 
 
 def test_an_mlp_learns_digits_from_heterogeneous_workers():
@@ -74,8 +75,7 @@ def test_an_mlp_learns_digits_from_heterogeneous_workers():
     )
     descent, parameters = sgd(lr=0.3), learning.initial
     for _ in range(200):
-        pending = [learning.request(worker, parameters) for worker in range(8)]
-        mean = np.mean([request.value for request in pending], axis=0)
+        mean = np.mean(learning.gradients(range(8), parameters), axis=0)
         parameters, _ = descent.update(mean, (), parameters)
     assert learning.evaluate(parameters).accuracy > 0.93
     assert learning.training_loss(parameters) < 0.2
@@ -88,10 +88,10 @@ def test_dropout_draws_from_the_worker_s_own_stream():
     model = partial(mlp, hidden=[16], dropout=0.5)
     busy, idle = draw(model=model), draw(model=model)
     for worker in (1, 2, 1):
-        busy.request(worker, busy.initial)
-    ours, theirs = (learning.request(0, learning.initial) for learning in (busy, idle))
-    assert (ours.value == theirs.value).all()
-    deaf = busy.pool.request(0, busy.initial, np.arange(4), np.zeros((4, 16)))
+        next_gradient(busy, worker, busy.initial)
+    ours, theirs = (next_gradient(learning, 0, learning.initial) for learning in (busy, idle))
+    assert (ours == theirs).all()
+    deaf = gradient_on(busy.pool, 0, busy.initial, np.arange(4), np.zeros((4, 16)))
     assert deaf.loss == pytest.approx(np.log(10))  # all hidden units silent
 
 
@@ -99,8 +99,8 @@ def test_batch_normalized_models_are_evaluated_with_running_statistics():
     learning = draw(model=partial(mlp, hidden=[32], batch_norm=True))
     descent, parameters = sgd(lr=0.3), learning.initial
     for _ in range(60):
-        pending = [learning.request(worker, parameters) for worker in range(4)]
-        parameters, _ = descent.update(np.mean([p.value for p in pending], axis=0), (), parameters)
+        mean = np.mean(learning.gradients(range(4), parameters), axis=0)
+        parameters, _ = descent.update(mean, (), parameters)
     assert learning.evaluate(parameters).accuracy > 0.9
     assert learning.model.evaluate(parameters, *learning.data.test).accuracy < 0.9
     each = learning.evaluate(np.stack([parameters] * 2), workers=[0, 3])

@@ -22,8 +22,7 @@ def held(workers):
     tracemalloc.start()
     learning = Learning.draw(digits, few_each, mlp, workers=workers, seeds=Seeds(0))
     rest = tracemalloc.get_traced_memory()[0]
-    pending = [learning.request(worker, learning.initial) for worker in range(workers)]
-    values = [request.value for request in pending]
+    values = learning.gradients(range(workers), learning.initial)
     busy = tracemalloc.get_traced_memory()[0]
     tracemalloc.stop()
     return np.array([rest, busy]), values[0].nbytes
@@ -50,11 +49,10 @@ def test_a_worker_takes_three_kilobytes_and_its_gradient():
 def test_working_memory_is_cache_sized_for_any_number_of_workers(model):
     for workers in (20, 120):
         learning = Learning.draw(digits, few_each, model, workers=workers, seeds=Seeds(0))
-        warm_up = [learning.request(worker, learning.initial) for worker in range(workers)]
-        assert warm_up[0].value.any()  # loads the kernels, and starts the threads
-        pending = [learning.request(worker, learning.initial) for worker in range(workers)]
+        warm_up = learning.gradients(range(workers), learning.initial)
+        assert warm_up[0].any()  # loads the kernels, and starts the threads
         tracemalloc.start()
-        values = [request.value for request in pending]
+        values = learning.gradients(range(workers), learning.initial)
         kept, peak = tracemalloc.get_traced_memory()
         tracemalloc.stop()
         assert len(values) == workers

@@ -13,6 +13,7 @@ from bosphorus.simulator.learning.models.linear import linear
 from bosphorus.simulator.learning.models.mlp import mlp
 from bosphorus.simulator.learning.optimizers.descent import sgd
 from bosphorus.simulator.registry import OPTIMIZERS
+from tests.computed import gradient_on, steps_on, steps_request
 
 DIGITS = digits()
 MODEL = mlp(DIGITS.task, hidden=[16])
@@ -37,61 +38,32 @@ def alone(parameters, batch):
     return result.losses[0], result.gradients[0]
 
 
-requests = st.lists(
-    st.tuples(st.integers(0, 2), st.integers(1, 9), st.booleans()), min_size=1, max_size=40
-)
+requests = st.lists(st.tuples(st.integers(0, 2), st.integers(1, 9)), min_size=1, max_size=40)
 
 
 @pytest.mark.slow
 @settings(max_examples=40, deadline=None)
-@given(requests, st.integers(0, 2**32), st.data())
-def test_batched_requests_match_single_worker_results_bitwise(asked, seed, data):
+@given(requests, st.integers(0, 2**32))
+def test_batched_requests_match_single_worker_results_bitwise(asked, seed):
     rng = np.random.default_rng(seed)
     pool = GradientPool(MODEL, DIGITS.train)
-    handles, expected = [], []
-    for worker, (point, size, forced) in enumerate(asked):
-        batch = rng.integers(0, 1442, size)
-        handles.append(pool.request(worker, POINTS[point], batch))
-        expected.append(alone(POINTS[point], batch))
-        if forced:
-            chosen = data.draw(st.integers(0, worker))
-            assert (handles[chosen].value == expected[chosen][1]).all()
-    for handle, (loss, gradient) in zip(handles, expected, strict=True):
-        assert handle.loss == loss
-        assert (handle.value == gradient).all()
+    batches = [rng.integers(0, 1442, size) for _, size in asked]
+    points = [POINTS[point] for point, _ in asked]
+    pairs = [
+        (0, pool.request(0, *pair)) for pair in zip(points, (b[None] for b in batches), strict=True)
+    ]
+    for result, point, batch in zip(pool.compute(pairs), points, batches, strict=True):
+        loss, gradient = alone(point, batch)
+        assert result.loss == loss
+        assert (result.value == gradient).all()
 
 
-def test_gradients_are_computed_lazily(pool):
-    handles = [pool.request(worker, POINTS[0], np.arange(4)) for worker in range(5)]
-    assert len(pool) == 5
-    assert all(handle.result is None for handle in handles)
-    assert handles[3].value.shape == (MODEL.dimension,)
-    assert len(pool) == 0
-    assert all(handle.result is not None for handle in handles)
-
-
-def test_dropped_requests_are_not_computed(pool):
-    kept = pool.request(0, POINTS[0], np.arange(4))
-    dropped = pool.request(1, POINTS[0], np.array([10**9]))  # would fail
-    del dropped
-    assert len(pool) == 1
-    assert kept.loss > 0
-
-
-def test_a_request_uses_the_parameters_at_request_time(pool):
-    parameters = POINTS[0].copy()
-    handle = pool.request(0, parameters, np.arange(8))
-    parameters += 1
-    assert (handle.value == alone(POINTS[0], np.arange(8))[1]).all()
-
-
-def test_a_frozen_vector_is_shared_and_released(pool):
-    handles = [pool.request(worker, POINTS[1], np.arange(4)) for worker in range(3)]
-    assert all(handle.request.parameters is POINTS[1] for handle in handles)
-    values = [handle.value for handle in handles]
-    # each owns its memory: a straggler's gradient does not keep the others' alive
+def test_each_gradient_owns_its_memory(pool):
+    request = pool.request(0, POINTS[1], np.arange(4)[None])
+    values = [result.value for result in pool.compute([(k, request) for k in range(3)])]
+    # A straggler's gradient does not keep the others' alive
     assert all(value.base is None and not value.flags.writeable for value in values)
-    lone = pool.request(0, POINTS[1], np.arange(4)).value
+    lone = gradient_on(pool, 0, POINTS[1], np.arange(4)).value
     assert lone.base.size == lone.size
     assert not lone.flags.writeable
 
@@ -102,14 +74,20 @@ def test_local_steps_are_bitwise_those_taken_one_by_one(pool, name):
     optimizer = OPTIMIZERS[name](lr=0.05)
     factors = np.array([1.0, 0.5, 0.25])
     batches = rng.integers(0, 1442, (4, 2, 3, 8))  # worker, request, step, sample
-    walks = [
-        pool.request_steps(worker, POINTS[worker % 3], batches[worker, 0], optimizer, None, factors)
-        for worker in range(4)
-    ]
-    walks = [
-        pool.request_steps(worker, walk.value, batches[worker, 1], optimizer, walk.state)
-        for worker, walk in enumerate(walks)
-    ]
+    walks = pool.compute(
+        [
+            steps_request(
+                pool, worker, POINTS[worker % 3], batches[worker, 0], optimizer, None, factors
+            )
+            for worker in range(4)
+        ]
+    )
+    walks = pool.compute(
+        [
+            steps_request(pool, worker, walk.value, batches[worker, 1], optimizer, walk.state)
+            for worker, walk in enumerate(walks)
+        ]
+    )
     for worker, walk in enumerate(walks):
         parameters, losses = POINTS[worker % 3], []
         state = optimizer.init(parameters)
@@ -127,22 +105,26 @@ def test_the_mean_loss_of_many_steps_does_not_depend_on_the_other_workers(pool):
     optimizer = sgd()
 
     def request(worker):
-        return pool.request_steps(worker, POINTS[0], batches[worker], optimizer)
+        return steps_request(pool, worker, POINTS[0], batches[worker], optimizer)
 
-    together = [request(worker) for worker in range(8)]
-    assert [pending.loss for pending in together] == [request(worker).loss for worker in range(8)]
+    together = [result.loss for result in pool.compute([*map(request, range(8))])]
+    assert together == [pool.compute([request(worker)])[0].loss for worker in range(8)]
 
 
-def test_gradients_and_steps_may_be_in_flight_together(pool):
+def test_gradients_and_steps_may_be_computed_together(pool):
     sgd = OPTIMIZERS['sgd'](lr=0.1)
-    gradient = pool.request(0, POINTS[0], np.arange(6))
-    step = pool.request_steps(1, POINTS[0], np.arange(6)[None], sgd)
+    batches = np.arange(6)[None]
+    pairs = [
+        (0, pool.request(0, POINTS[0], batches)),
+        steps_request(pool, 1, POINTS[0], batches, sgd),
+    ]
+    gradient, step = pool.compute(pairs)
     assert (step.value == POINTS[0] - np.float32(0.1) * gradient.value).all()
 
 
 def test_each_model_has_a_separate_pool():
     pool = GradientPool(linear(DIGITS.task), DIGITS.train)
-    assert pool.request(0, np.zeros(650, np.float32), np.arange(5)).loss == pytest.approx(
+    assert gradient_on(pool, 0, np.zeros(650, np.float32), np.arange(5)).loss == pytest.approx(
         np.log(10)
     )
 
@@ -152,22 +134,19 @@ NORMALIZED = mlp(DIGITS.task, hidden=[8], batch_norm=True)
 
 def ask_normalized(pool, worker, seed):
     batch = np.random.default_rng(seed).integers(0, 1442, 16)
-    return pool.request(worker, NORMALIZED.init(np.random.default_rng(0)), batch)
+    return gradient_on(pool, worker, NORMALIZED.init(np.random.default_rng(0)), batch)
 
 
 def test_running_statistics_follow_the_evaluated_batches():
     pool = GradientPool(NORMALIZED, DIGITS.train)
     assert (pool.running(0) == NORMALIZED.statistics).all()
-    first, unseen, second = (ask_normalized(pool, 0, seed) for seed in range(3))
-    other = ask_normalized(pool, 1, 0)
-    for handle in (first, second, second, other):
-        _ = handle.loss
-    assert unseen.result is not None
+    first, second = (ask_normalized(pool, 0, seed) for seed in range(2))
+    ask_normalized(pool, 1, 0)
     expected = NORMALIZED.statistics
     for handle in (first, second):
-        expected = 0.9 * expected + handle.result.statistics
+        expected = 0.9 * expected + handle.statistics
     assert (pool.running(0) == expected).all()
-    assert (pool.running(1) == 0.9 * NORMALIZED.statistics + first.result.statistics).all()
+    assert (pool.running(1) == 0.9 * NORMALIZED.statistics + first.statistics).all()
 
 
 def test_local_steps_move_running_statistics_as_gradients_would():
@@ -175,9 +154,9 @@ def test_local_steps_move_running_statistics_as_gradients_would():
     parameters = NORMALIZED.init(np.random.default_rng(0))
     batches = np.random.default_rng(1).integers(0, 1442, (3, 16))
     together, apart = (GradientPool(NORMALIZED, DIGITS.train) for _ in range(2))
-    _ = together.request_steps(0, parameters, batches, sgd).value
+    steps_on(together, 0, parameters, batches, sgd)
     for batch in batches:
-        gradient = apart.request(0, parameters, batch).value
+        gradient = gradient_on(apart, 0, parameters, batch).value
         parameters, _ = sgd.update(gradient, (), parameters)
     assert together.running(0) == pytest.approx(apart.running(0), rel=1e-5)
 
@@ -191,8 +170,8 @@ def test_large_models_are_computed_on_all_processors_to_the_same_bits():
 
     def ends(workers):
         pool = GradientPool(model, DIGITS.train)
-        asked = [pool.request_steps(worker, start, batches[worker], descent) for worker in workers]
-        return [request.value for request in asked]
+        asked = [steps_request(pool, worker, start, batches[worker], descent) for worker in workers]
+        return [result.value for result in pool.compute(asked)]
 
     for worker, together in enumerate(ends(range(3))):
         assert (together == ends([worker])[0]).all()
@@ -207,6 +186,8 @@ def test_the_pool_accepts_an_unhashable_optimizer(pool):
             return parameters - self.lr * gradient, state
 
     optimizer, batch = Optimizer(lambda _: (), Descent(0.5)), np.arange(8)
-    handles = [pool.request_steps(k, POINTS[k], batch[None], optimizer) for k in range(2)]
+    handles = pool.compute(
+        [steps_request(pool, k, POINTS[k], batch[None], optimizer) for k in range(2)]
+    )
     for handle, start in zip(handles, POINTS, strict=False):
         np.testing.assert_array_equal(handle.value, start - 0.5 * alone(start, batch)[1])

@@ -5,7 +5,7 @@ from concurrent.futures import ThreadPoolExecutor
 import pytest
 
 import bosphorus
-from bosphorus.simulator.learning.gradients import requests
+from bosphorus.simulator.learning.gradients import threads as gradient_threads
 from tests.simulator.resume.conftest import assert_same_results, digits
 
 torch = pytest.importorskip('torch', reason='for `make test-torch`')
@@ -32,11 +32,11 @@ def test_an_extended_run_equals_an_uninterrupted_one(tmp_path, monkeypatch, trai
         scenario = digits(training, rounds, workers=3, learning=learning, resume=resume)
         return bosphorus.run(scenario, out=tmp_path / folder, progress=False).runs[0]
 
-    monkeypatch.setattr(requests, '_threads', lambda: None)
+    monkeypatch.setattr(gradient_threads, '_threads', lambda: None)
     whole = run('whole', 6, False)
     with ThreadPoolExecutor(3) as threads:
-        monkeypatch.setattr(requests, 'THREAD_FLOPS', 0)
-        monkeypatch.setattr(requests, '_threads', lambda: threads)
+        monkeypatch.setattr(gradient_threads, 'THREAD_FLOPS', 0)
+        monkeypatch.setattr(gradient_threads, '_threads', lambda: threads)
         run('cut', 4, {'every': '1 ns'})
         extended = run('cut', 6, {'every': '1 ns'})
     assert extended.manifest['resumed_from']['round'] == 4

@@ -13,6 +13,7 @@ from bosphorus.simulator.training.basics.adversary import (
     AttackPeriod,
     AttackTime,
 )
+from tests.computed import next_gradient
 
 BYZANTINE = 2
 ATTACK = {'constant': {'value': 1e3}}
@@ -115,7 +116,7 @@ def test_all_ranks_agree_without_byzantine_nodes(reduce_, make_experiment, algor
     run = reduce_(algorithm=algorithm, aggregation=rule, stop={'rounds': 1})
     if rule == 'median':
         learning = make_experiment(workers=8, servers=0).learning
-        gradients = [learning.request(w, learning.initial).value for w in range(8)]
+        gradients = [next_gradient(learning, w, learning.initial) for w in range(8)]
         expected = learning.initial - 0.1 * np.median(gradients, axis=0)
         np.testing.assert_allclose(run.model, expected, atol=1e-6)
 

@@ -7,6 +7,7 @@ from bosphorus.simulator.diagnostics.errors import StalledError
 from bosphorus.simulator.registry import ALL_REDUCES
 from bosphorus.simulator.results.measures import Target
 from bosphorus.simulator.training import Every
+from tests.computed import next_gradient
 
 BANDWIDTH, LATENCY, SPEED = 1e6, 1e-3, 1e6  # of the fixture's star
 
@@ -16,7 +17,7 @@ def test_bsp_is_gradient_descent_on_the_mean_gradient(make_experiment, train):
     learning = make_experiment().learning  # the same draws once more
     model = learning.initial
     for _ in range(5):
-        gradients = [learning.request(worker, model).value for worker in range(4)]
+        gradients = [next_gradient(learning, worker, model) for worker in range(4)]
         model = model - np.float32(0.1) * np.mean(gradients, axis=0)
     np.testing.assert_allclose(trained.model, model, rtol=1e-6)
 

@@ -12,6 +12,7 @@ from bosphorus.simulator.training.basics.adversary import (
     AttackPeriod,
     AttackTime,
 )
+from tests.computed import next_gradient
 
 
 @pytest.fixture
@@ -130,7 +131,7 @@ def test_workers_send_their_momentum(attacked, make_experiment):
     learning = make_experiment().learning
     model, sent = learning.initial, [np.zeros_like(learning.initial)] * 4
     for _ in range(rounds):
-        new = [learning.request(worker, model).value for worker in range(4)]
+        new = [next_gradient(learning, worker, model) for worker in range(4)]
         sent = [keep * old + (1 - keep) * each for old, each in zip(sent, new, strict=True)]
         model = model - 0.1 * mean_of(sent)
     assert found.model == pytest.approx(model, abs=1e-6)

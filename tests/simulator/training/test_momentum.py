@@ -6,6 +6,7 @@ import pytest
 from bosphorus.simulator.registry import ATTACKS, FAULTS
 from bosphorus.simulator.seeds import Seeds
 from bosphorus.simulator.training.basics.adversary import Adversary, Attackers
+from tests.computed import next_gradient
 
 
 @pytest.mark.slow
@@ -56,8 +57,8 @@ def test_a_restarted_round_counts_once_in_the_momentum(make_experiment, train):
     found = train(broken, 'all_reduce', worker_momentum=0.9)
     start, second = whole.learning.initial, make_experiment().learning
     for number in range(4):
-        second.request(number, start)
-    again = [second.request(number, start).value for number in range(4)]  # other batches
+        second.next_batches(number, 1)
+    again = [next_gradient(second, number, start) for number in range(4)]  # other batches
     np.testing.assert_allclose(found.model, start - 0.1 * 0.1 * np.mean(again, axis=0), atol=1e-7)
     assert not np.array_equal(found.model, expected.model)
 

@@ -11,6 +11,7 @@ from bosphorus.simulator.robust.aggregation import flops
 from bosphorus.simulator.seeds import Seeds
 from bosphorus.simulator.training import Every, RunInfo
 from bosphorus.simulator.training.basics.adversary import Adversary, Attackers
+from tests.computed import next_gradient
 
 BANDWIDTH, LATENCY, SPEED = 1e6, 1e-3, 1e6  # of the fixture's star
 WORD = 8.0
@@ -63,7 +64,7 @@ def replayed(calls, learning):
     """Return the model of eager-SGD, which divides each sum by the number of workers."""
     models = [learning.initial]
     for _, heard in calls:
-        gradients = [learning.request(rank, models[begun - 1]).value for rank, begun in heard]
+        gradients = [next_gradient(learning, rank, models[begun - 1]) for rank, begun in heard]
         models.append(
             models[-1] - np.float32(0.1) * np.sum(gradients, axis=0) / len(learning.shards)
         )
@@ -185,7 +186,7 @@ def test_dropped_gradients_do_not_affect_the_model(reduce_, make_experiment):
     learning = make_experiment(servers=0).learning
     model = learning.initial
     for _ in range(run.summary['rounds']):
-        gradients = [learning.request(number, model).value for number in range(3)]
+        gradients = [next_gradient(learning, number, model) for number in range(3)]
         model = model - np.float32(0.1) * np.mean(gradients, axis=0)
     np.testing.assert_allclose(run.model, model, rtol=1e-6)
     assert len(stale(run)) >= 2
@@ -210,10 +211,10 @@ def test_a_late_gradient_follows_the_closed_form_trajectory(reduce_, make_experi
     assert shape[:late] == [[(0, k + 1)] for k in range(late)]
     assert shape[late] == [(0, late + 1), (1, 1)]
     start = model = learning.initial
-    first = learning.request(1, start).value
+    first = next_gradient(learning, 1, start)
     for _ in range(late):
-        model = model - np.float32(0.1) * learning.request(0, model).value / 2
-    both = (learning.request(0, model).value + first) / 2
+        model = model - np.float32(0.1) * next_gradient(learning, 0, model) / 2
+    both = (next_gradient(learning, 0, model) + first) / 2
     expected = model - np.float32(0.1) * both
     stopped = reduce_(
         (1,), workers=2, wait_for=1, late='apply', factor=2.5, stop={'rounds': late + 1}

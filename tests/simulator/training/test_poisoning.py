@@ -23,6 +23,7 @@ from bosphorus.simulator.training.basics.adversary import (
     AttackTime,
 )
 from bosphorus.simulator.training.basics.attack_training import as_shard
+from tests.computed import next_gradient
 
 
 def learning(data=blobs):
@@ -38,8 +39,8 @@ def poisoned(attack='label_flip', period=AttackPeriod()):
 
 def test_only_byzantine_nodes_compute_gradients_on_poisoned_samples():
     true, (false, _) = learning(), poisoned()
-    pairs = [(true.request(k, true.initial), false.request(k, true.initial)) for k in range(4)]
-    same = [bool((one.value == other.value).all()) for one, other in pairs]
+    gradients = (own.gradients(range(4), own.initial) for own in (true, false))
+    same = [bool((one == other).all()) for one, other in zip(*gradients, strict=True)]
     assert same == [True, False, True, False]
 
 
@@ -104,7 +105,7 @@ def test_a_backdoor_attack_succeeds():
     mind.poison(fresh, [0, 1, 2, 3])
     model = fresh.initial
     for _ in range(60):
-        model = model - 0.1 * np.mean([fresh.request(k, model).value for k in range(4)], axis=0)
+        model = model - 0.1 * np.mean([next_gradient(fresh, k, model) for k in range(4)], axis=0)
     samples = attack_test_samples(fresh, doors)
     assert fresh.evaluate_on(samples, model).accuracy > 0.95
     assert fresh.evaluate_on(samples, fresh.initial).accuracy < 0.5

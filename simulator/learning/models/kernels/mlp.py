@@ -18,6 +18,7 @@ from numpy.typing import NDArray
 
 from bosphorus.simulator.learning.arrays import Floats, freeze_array
 from bosphorus.simulator.learning.models.dense_blocks import DenseBlock
+from bosphorus.simulator.learning.models.fused_step import FusedStep
 from bosphorus.simulator.learning.models.kernels.activations import (
     ACTIVATION_CODES,
     activate,
@@ -57,7 +58,6 @@ from bosphorus.simulator.learning.models.kernels.strided import (
     transposed,
 )
 from bosphorus.simulator.learning.models.kernels.updates import AdamTerms, Descent, descend
-from bosphorus.simulator.learning.optimizers.optimizer import FusedStep
 
 _BLOCK = np.dtype(
     [

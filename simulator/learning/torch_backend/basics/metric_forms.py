@@ -2,8 +2,9 @@
 
 from __future__ import annotations
 
+import math
 import re
-from collections.abc import Mapping
+from collections.abc import Mapping, Sequence
 from typing import Any
 
 from bosphorus.simulator.results.schema.entries import Direction
@@ -37,3 +38,20 @@ def own_direction(metric: Any) -> Direction:
     if is_higher_better is None:
         return 'neither'
     return 'highest' if is_higher_better else 'lowest'
+
+
+def as_number(value: Any) -> float:
+    """Convert a number or a tensor with one value to a float."""
+    return float(value.detach() if hasattr(value, 'detach') else value)
+
+
+def weighted_mean(values: Sequence[float], weights: Sequence[float]) -> float:
+    """Return a weighted mean, without the values of weight 0, which are often NaN.
+
+    Examples
+    --------
+    >>> weighted_mean([1.0, math.nan, 4.0], [2, 0, 1])
+    2.0
+    """
+    terms = [value * weight for value, weight in zip(values, weights, strict=True) if weight]
+    return sum(terms) / sum(weights) if sum(weights) else math.nan

@@ -16,12 +16,13 @@ from bosphorus.simulator.diagnostics.tracebacks import described_error, place_of
 from bosphorus.simulator.host.seeding import seeded
 from bosphorus.simulator.host.torch_internals import tree_leaves
 from bosphorus.simulator.learning.torch_backend.basics.metric_forms import (
+    as_number,
     is_metric_object,
     own_direction,
+    weighted_mean,
 )
 from bosphorus.simulator.learning.torch_backend.lightning.history import History, continuing
 from bosphorus.simulator.learning.torch_backend.lightning.trainer import Trainer, rates_of
-from bosphorus.simulator.learning.torch_backend.scoring.batch_means import as_number, weighted_mean
 from bosphorus.simulator.learning.torch_backend.state.user_state import restoring
 from bosphorus.simulator.results.schema.entries import Direction
 from bosphorus.simulator.signatures.guard import is_request

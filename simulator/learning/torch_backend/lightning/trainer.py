@@ -17,6 +17,7 @@ from bosphorus.simulator.diagnostics.errors import DataError
 from bosphorus.simulator.diagnostics.notices import warn
 from bosphorus.simulator.learning.torch_backend.rounds import Plan
 from bosphorus.simulator.learning.torch_backend.state.schedulers import Configuration
+from bosphorus.simulator.learning.torch_backend.state.user_state import Attributes
 
 PACKAGES = ('lightning', 'pytorch_lightning')
 
@@ -48,7 +49,7 @@ _REPLACED = (
 _ATTRIBUTE = '_bosphorus_trainer'  # a copy of a module drops Lightning's own attribute
 
 
-class Trainer:
+class Trainer(Attributes):
     """The progress of one worker, with the attributes that hooks read from `self.trainer`.
 
     Attributes

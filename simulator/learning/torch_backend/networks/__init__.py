@@ -1,1 +1,1 @@
-"""The built-in networks in PyTorch, the ResNets, and pretrained models from Hugging Face."""
+"""The built-in networks in PyTorch, and the ResNets."""

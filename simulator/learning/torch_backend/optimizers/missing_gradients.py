@@ -16,10 +16,10 @@ from typing import Any, NamedTuple
 import numpy as np
 
 from bosphorus.simulator.learning.arrays import Floats
+from bosphorus.simulator.learning.models.fused_step import FusedStep
 from bosphorus.simulator.learning.optimizers.adaptive import MomentsState
 from bosphorus.simulator.learning.optimizers.optimizer import (
     Fuse,
-    FusedStep,
     Optimizer,
     State,
     Update,

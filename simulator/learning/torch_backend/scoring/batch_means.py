@@ -15,6 +15,7 @@ import numpy as np
 
 from bosphorus.simulator.host.torch_internals import intercept_operators
 from bosphorus.simulator.learning.data.dataset import Samples
+from bosphorus.simulator.learning.torch_backend.basics.metric_forms import as_number, weighted_mean
 
 PROBE_SIZE = 7
 """The number of samples on which the candidates are tested."""
@@ -56,23 +57,6 @@ def observe(score: Callable[[], Any], counts: Sequence[int]) -> Reading:
         for numbers in (recorder.denominators, recorder.others)
     )
     return Reading(as_number(value), [*denominators, *counts, *others])
-
-
-def as_number(value: Any) -> float:
-    """Convert a number or a tensor with one value to a float."""
-    return float(value.detach() if hasattr(value, 'detach') else value)
-
-
-def weighted_mean(values: Sequence[float], weights: Sequence[float]) -> float:
-    """Return a weighted mean, without the values of weight 0, which are often NaN.
-
-    Examples
-    --------
-    >>> weighted_mean([1.0, math.nan, 4.0], [2, 0, 1])
-    2.0
-    """
-    terms = [value * weight for value, weight in zip(values, weights, strict=True) if weight]
-    return sum(terms) / sum(weights) if sum(weights) else math.nan
 
 
 def combine(readings: Sequence[Reading], position: int) -> float:

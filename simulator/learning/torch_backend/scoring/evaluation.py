@@ -18,6 +18,7 @@ from bosphorus.simulator.learning.data.dataset import Samples
 from bosphorus.simulator.learning.models.predictions import Pairs, join_pairs
 from bosphorus.simulator.learning.task import NONE
 from bosphorus.simulator.learning.torch_backend.basics.device import Device
+from bosphorus.simulator.learning.torch_backend.basics.metric_forms import as_number, weighted_mean
 from bosphorus.simulator.learning.torch_backend.lightning.layer_calls import LayerCalls
 from bosphorus.simulator.learning.torch_backend.lightning.steps import training_step
 from bosphorus.simulator.learning.torch_backend.lightning.trainer import (
@@ -43,14 +44,12 @@ from bosphorus.simulator.learning.torch_backend.scoring.batch_means import (
     PROBE_SIZE,
     Reading,
     Weighting,
-    as_number,
     combine,
     find_weighting,
     is_mean_of,
     most_discrepant_pairs,
     observe,
     rows_of,
-    weighted_mean,
 )
 from bosphorus.simulator.learning.torch_backend.scoring.parallel_passes import ParallelPasses
 from bosphorus.simulator.learning.torch_backend.scoring.validation import Validation

@@ -27,9 +27,11 @@ from bosphorus.simulator.identity.reach import hash_objects
 from bosphorus.simulator.learning.data.dataset import Samples
 from bosphorus.simulator.learning.torch_backend.basics.device import Device, Tensor
 from bosphorus.simulator.learning.torch_backend.basics.metric_forms import (
+    as_number,
     is_metric_object,
     member_name,
     metrics_by_name,
+    weighted_mean,
 )
 from bosphorus.simulator.learning.torch_backend.instance import Trainable
 from bosphorus.simulator.learning.torch_backend.lightning.history import History
@@ -55,11 +57,7 @@ from bosphorus.simulator.learning.torch_backend.preparation.inputs import (
 )
 from bosphorus.simulator.learning.torch_backend.preparation.objective import Objective, logits_of
 from bosphorus.simulator.learning.torch_backend.scoring import broadcasts
-from bosphorus.simulator.learning.torch_backend.scoring.batch_means import (
-    as_number,
-    rows_of,
-    weighted_mean,
-)
+from bosphorus.simulator.learning.torch_backend.scoring.batch_means import rows_of
 from bosphorus.simulator.learning.torch_backend.state.references import reachable, refers_to
 from bosphorus.simulator.learning.torch_backend.state.user_state import restoring
 from bosphorus.simulator.results.metric_names import RESERVED_METRICS, VALIDATION_SCORES

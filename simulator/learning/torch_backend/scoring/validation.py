@@ -10,13 +10,13 @@ from typing import Any
 
 from bosphorus.simulator.learning.models.predictions import Pairs
 from bosphorus.simulator.learning.task import NONE
+from bosphorus.simulator.learning.torch_backend.basics.metric_forms import weighted_mean
 from bosphorus.simulator.learning.torch_backend.lightning.layer_calls import LayerCalls
 from bosphorus.simulator.learning.torch_backend.lightning.steps import validate
 from bosphorus.simulator.learning.torch_backend.lightning.trainer import warn_about_hook
 from bosphorus.simulator.learning.torch_backend.preparation.inputs import InputFormat
 from bosphorus.simulator.learning.torch_backend.preparation.objective import Objective, logits_of
 from bosphorus.simulator.learning.torch_backend.scoring.accuracy import Decision
-from bosphorus.simulator.learning.torch_backend.scoring.batch_means import weighted_mean
 
 _NAME = r'(val(id|idation)?[\W_])?{}([\W_](val(id|idation)?|epoch))?'
 _LOSS = re.compile(_NAME.format('loss'), re.IGNORECASE)

@@ -29,7 +29,6 @@ from bosphorus.simulator.identity.functions import (
 from bosphorus.simulator.identity.libraries import is_user_module, is_user_namespace
 from bosphorus.simulator.learning.torch_backend.basics.device import Tensor
 from bosphorus.simulator.learning.torch_backend.basics.tensors import ROLE, are_equal, copy_values
-from bosphorus.simulator.learning.torch_backend.lightning.trainer import Trainer
 
 MAX_ITEMS = 2_000
 """The number of items per container that are searched. A longer one usually holds samples."""
@@ -41,6 +40,10 @@ _NUMPY_GENERATORS = np.random.RandomState, np.random.BitGenerator
 _SCALARS = (type(None), bool, int, float, str, bytes)
 
 Items = dict[Any, Any]
+
+
+class Attributes:
+    """The base of our own objects inside a module, whose attributes a snapshot holds."""
 
 
 class Variables(NamedTuple):
@@ -139,7 +142,9 @@ class Snapshot:
     def _is_searched(self, value: Any) -> bool:
         if isinstance(value, self._torch.nn.modules.lazy.LazyModuleMixin):
             return False  # its first pass cannot be undone
-        is_plain = isinstance(value, self._torch.nn.Module | SimpleNamespace | Namespace | Trainer)
+        is_plain = isinstance(
+            value, self._torch.nn.Module | SimpleNamespace | Namespace | Attributes
+        )
         is_object = not isinstance(value, type | ModuleType) and hasattr(value, '__dict__')
         return is_plain or (is_object and is_user_module(type(value).__module__))
 

@@ -39,6 +39,7 @@ from bosphorus.simulator.learning.optimizers.optimizer import (
     module_update,
 )
 from bosphorus.simulator.learning.torch_backend.basics.device import Tensor
+from bosphorus.simulator.learning.torch_backend.basics.tensors import flatten
 from bosphorus.simulator.learning.torch_backend.lightning.trainer import (
     END_HOOKS,
     STEP_HOOKS,
@@ -54,13 +55,12 @@ from bosphorus.simulator.learning.torch_backend.preparation.flops.meter import M
 from bosphorus.simulator.learning.torch_backend.preparation.inputs import InputFormat, Step
 from bosphorus.simulator.learning.torch_backend.preparation.inspection import Behavior
 from bosphorus.simulator.learning.torch_backend.preparation.template import Template
-from bosphorus.simulator.learning.torch_backend.proofs.fixed_operations import has_fixed_operations
 from bosphorus.simulator.learning.torch_backend.rounds import in_round
 from bosphorus.simulator.learning.torch_backend.state.modes import start_training
 from bosphorus.simulator.learning.torch_backend.state.placement import computing_on, move_module
 from bosphorus.simulator.learning.torch_backend.state.references import shared_state
 from bosphorus.simulator.learning.torch_backend.state.replica import Replica
-from bosphorus.simulator.learning.torch_backend.workers import standard_step, vectorized
+from bosphorus.simulator.learning.torch_backend.workers import channels_last, standard_step
 from bosphorus.simulator.learning.torch_backend.workers.copies import (
     Copies,
     ModuleCopy,
@@ -98,6 +98,18 @@ class Workers:
 
     Attributes
     ----------
+    template : Template
+    objective : Objective
+    behavior : Behavior
+    device : Device
+    statistics : array
+        The initial running statistics.
+    completed_rounds : int
+        The rounds that the run has completed, which an evaluation reads through `current_round`.
+    scored_state : callable
+        Returns the `ModuleState` that is evaluated and exported, or None for the initial one.
+    is_proven : bool
+        Whether every pass runs the same operations, so that nothing needs to watch the module.
     has_state : bool
         False if no code of the user's can reach the module, so that workers need no `ModuleState`.
     concurrent : bool
@@ -109,20 +121,27 @@ class Workers:
         See `Template` and `FlopCounter`.
     """
 
-    def __init__(self, template: Template, behavior: Behavior, target: Target, *, has_twin: bool):
-        self._template, self._behavior, self._target = template, behavior, target
-        self._device = device = target.device
+    def __init__(self, template: Template, behavior: Behavior, target: Target, *, is_proven: bool):
+        self.behavior, self.device, self.is_proven = behavior, target.device, is_proven
+        self._target = target
+        self.completed_rounds = 0
+        self.scored_state: Callable[[], ModuleState | None] = lambda: None
+        self.connect(template)
+        self.read_statistics()
+
+    def connect(self, template: Template) -> None:
+        """Create the training loop of *template*, and forget the copies of an earlier one."""
+        self.template = template
+        behavior, device, target = self.behavior, self.device, self._target
         inputs, module = template.inputs, template.module
-        self._loop = TrainingLoop(device, inputs, template.objective(), behavior, target.optional)
-        # Watching a module for state and for other devices doubles the host's time of a GPU's step.
-        self._is_fixed = device.is_gpu and has_fixed_operations(template, behavior)
-        mixes_devices = not (inputs.data.is_builtin or self._is_fixed)
+        self.objective = template.objective()
+        self._loop = TrainingLoop(device, inputs, self.objective, behavior, target.optional)
+        mixes_devices = not (inputs.data.is_builtin or self.is_proven)
         self.copies = Copies(self._new_copy, target, mixes_devices=mixes_devices)
         is_stock_module = inputs.step is None and template.is_copyable and is_stock(module)
-        is_proven = has_twin or self._is_fixed
-        is_plain = is_proven or is_stock_module
+        is_plain = self.is_proven or is_stock_module
         self.has_state = self._always_has_state = not (is_plain or inputs.data.is_builtin)
-        self._is_custom = self.has_state or (is_proven and not is_stock(module))
+        self._is_custom = self.has_state or (self.is_proven and not is_stock(module))
         self.is_copyable = template.is_copyable
         self.rounds_up = standard_step.rounds_up(behavior)
         self.concurrent = template.is_copyable and not (behavior.has_hidden_state or device.is_gpu)
@@ -134,7 +153,7 @@ class Workers:
         hooks = self._trainer.hooks if self._trainer else set()
         self.step_hooks = sorted(hooks.intersection(STEP_HOOKS))
         has_hooks = bool(hooks - {'training_step', 'validation_step', *END_HOOKS})
-        self._loop.seeds_steps = has_hooks or not (self.concurrent or self._is_fixed)
+        self._loop.seeds_steps = has_hooks or not (self.concurrent or self.is_proven)
         self._has_own_copies = template.is_copyable and fits_budget(module, target)
         self._updates: Sequence[TorchUpdate] = ()
         self._start: tuple[Floats, Floats] | None = None
@@ -142,6 +161,27 @@ class Workers:
         self._latest_step: tuple[Sequence[Any], Sequence[Any]] = (), ()
         self._latest_result: Sequence[Any] = ()
         self._generators: tuple[int | None, GeneratorWatch] | None = None
+
+    def read_statistics(self) -> None:
+        """Take the initial running statistics from the template."""
+        buffers = dict(self.module.named_buffers())
+        self.statistics = flatten({name: buffers[name] for name in self.behavior.statistics})
+
+    @contextmanager
+    def trial(self) -> Iterator[None]:
+        """Undo what the steps in a `with` block change, and discard their warnings."""
+        seen = {*self._target.optional.seen}
+        try:
+            with self.template.scratch(), collect_warnings(propagate=False):
+                yield
+        finally:
+            self._target.optional.seen.intersection_update(seen)
+            self.copies.clear()
+
+    @property
+    def module(self) -> Any:
+        """The template's module, which holds the frozen parameters."""
+        return self.template.module
 
     @property
     def runs_user_code(self) -> bool:
@@ -157,17 +197,17 @@ class Workers:
         """Begin a run with these optimizers, from the parameters and statistics in *model*."""
         self.copies.clear()
         self._updates, self._start = [*filter(None, map(module_update, updates))], model
-        is_builtin = self._template.inputs.data.is_builtin
+        is_builtin = self.template.inputs.data.is_builtin
         self._always_has_state |= any(map(_reaches_module, updates)) and not is_builtin
         if self._updates and not (self._always_has_state or is_builtin):
             self._always_has_state = self._optimizers_change_gradients()
         self.has_state = self._always_has_state
         self.copies.mixes_devices |= bool(self._updates) or any(global_hooks())
-        self._invariants = Invariants(self._template, None if is_builtin else original)
+        self._invariants = Invariants(self.template, None if is_builtin else original)
         self._generators = None
         for counter in self.counters:
             counter.clear()
-        is_checked_in_steps = not self.concurrent and (self.has_state or not self._is_fixed)
+        is_checked_in_steps = not self.concurrent and (self.has_state or not self.is_proven)
         self._loop.before_step = self._invariants.before_step if is_checked_in_steps else None
 
     def _optimizers_change_gradients(self) -> bool:
@@ -189,14 +229,14 @@ class Workers:
     @reproducible_torch()
     def count_standard_step(self) -> standard_step.StandardStep:
         """Count the FLOPs of a step with the scenario's loss."""
-        return standard_step.count_standard_step(self._template, self._behavior)
+        return standard_step.count_standard_step(self.template, self.behavior)
 
     @reproducible_torch()
     def count_initial_step(self, passes: Sequence[Samples]) -> int | None:
         """Return the FLOPs of the initial module's *passes*, or None if they fail."""
         count: Callable[[Samples], int] = self._count_on_gpu
-        if not (self._device.is_gpu and self.is_copyable):
-            count = partial(standard_step.count_initial_step, self._template, self._behavior)
+        if not (self.device.is_gpu and self.is_copyable):
+            count = partial(standard_step.count_initial_step, self.template, self.behavior)
         with suppress(Exception), collect_warnings(propagate=False):  # the user's code can raise
             return sum(map(count, passes))
         return None
@@ -206,7 +246,7 @@ class Workers:
         """Count a step where the run's steps are counted. One CPU thread could take minutes."""
         assert self._start is not None  # noqa: S101 - steps are counted only after `start`
         with ExitStack() as stack:
-            stack.callback(self._template.shared_variables().restore)
+            stack.callback(self.template.shared_variables().restore)
             # If the workers take turns on a few copies, another one may not fit.
             owner = 'scratch' if self._has_own_copies else None
             copy = stack.enter_context(self.copies.borrow(owner))
@@ -215,14 +255,14 @@ class Workers:
             module = copy.module
             with seeded(0), in_round(1):
                 return standard_step.count_step(
-                    self._template, self._behavior, module, samples, self._device.tensor
+                    self.template, self.behavior, module, samples, self.device.tensor
                 )
 
     @reproducible_torch()
     @_gpu_task
     def has_other_cost(self, state: ModuleState | None, round_: int) -> bool:
         """Return whether a step from *state* in a round has other FLOPs than the initial one."""
-        template = self._template
+        template = self.template
         with seeded(0):
             samples = template.inputs.trial()
         initial = self.count_initial_step([samples])
@@ -234,7 +274,7 @@ class Workers:
             flops = 0
             with suppress(Exception), collect_warnings(propagate=False):
                 flops = standard_step.count_step(
-                    template, self._behavior, copy.module, samples, self._device.tensor
+                    template, self.behavior, copy.module, samples, self.device.tensor
                 )
         shared.restore()
         return flops not in (0, initial)
@@ -261,7 +301,7 @@ class Workers:
             if request.meter:
                 stack.enter_context(request.meter.attempt())
             loop = self._loop
-            is_watched = self.has_state and not (loop.seeds_steps or self._behavior.is_random)
+            is_watched = self.has_state and not (loop.seeds_steps or self.behavior.is_random)
             if (function := request.function) is not None:
                 masked = loop.inputs.with_masks(function.function)
                 step = partial(masked, **self._arguments(stack, function, turn.state))
@@ -299,12 +339,12 @@ class Workers:
         meter: Meter | None,
     ) -> tuple[Any, list[Floats]]:
         """Run a function on a scratch copy of *model*, and return its result as `download` does."""
-        with ExitStack() as stack, in_round(round_), self._device.torch.enable_grad():
-            stack.enter_context(computing_on(self._device))  # also for a built-in model
+        with ExitStack() as stack, in_round(round_), self.device.torch.enable_grad():
+            stack.enter_context(computing_on(self.device))  # also for a built-in model
             if meter:
                 stack.enter_context(meter.attempt())
             if self._has_cudnn_rnn:  # it has no backward pass in evaluation mode
-                cudnn = self._device.torch.backends.cudnn
+                cudnn = self.device.torch.backends.cudnn
                 stack.callback(setattr, cudnn, 'enabled', cudnn.enabled)
                 cudnn.enabled = False
             arguments = self._arguments(stack, function, state)
@@ -312,8 +352,8 @@ class Workers:
             stack.enter_context(seeded(function.seed if noise is None else seed_of(noise)))
             batch = None
             if samples is not None:
-                batch = self._inputs_of(function.function).batch(samples, self._device.tensor)
-            masked = self._template.inputs.with_masks(function.function)
+                batch = self._inputs_of(function.function).batch(samples, self.device.tensor)
+            masked = self.template.inputs.with_masks(function.function)
             name = getattr(function.function, '__name__', 'the function')
             with rejecting_lost_statistics(replica, name), meter.call() if meter else nullcontext():
                 result = masked(replica.module, batch, **arguments)
@@ -326,15 +366,15 @@ class Workers:
         """Run one pass of a submodule, as `passes.run_pass` describes."""
         objective = self._loop.objective
         with in_round(round_), self.copies.borrow(('passes', request.name)) as copy:
-            return run_pass(copy, self._device, objective, request, meter, has_state=self.has_state)
+            return run_pass(copy, self.device, objective, request, meter, has_state=self.has_state)
 
     @property
     def inputs(self) -> InputFormat:
         """How the module takes a batch."""
-        return self._template.inputs
+        return self.template.inputs
 
     def _inputs_of(self, step: Any) -> InputFormat:
-        inputs = self._template.inputs
+        inputs = self.template.inputs
         if inputs.step is None:  # *step* passes the inputs on to the module
             return replace(inputs, step=Step(step, None), stacks_lists=True)
         return replace(inputs, step=Step(step, inputs.step.collate))
@@ -353,7 +393,7 @@ class Workers:
                 value = arrays[value.position].reshape(value.shape)
             if not isinstance(value, np.ndarray | DeviceArray) or value.dtype.kind not in 'biuf':
                 return value
-            return (self._device.floats if value.dtype.kind == 'f' else self._device.tensor)(value)
+            return (self.device.floats if value.dtype.kind == 'f' else self.device.tensor)(value)
 
         return {name: map_leaves(convert, value) for name, value in function.given.items()}
 
@@ -391,16 +431,16 @@ class Workers:
 
     def _written(self, vector: Tensor, parameters: Floats) -> Floats | None:
         """Return a step's in-place change to *parameters*, which were loaded into *vector*."""
-        kept = self._device.kept_model(parameters)
+        kept = self.device.kept_model(parameters)
         if kept is not None and vector.equal(kept):  # comparing on the GPU saves a download
             return None
-        weights = self._device.result(vector.detach(), parameters)  # it only lives until the return
+        weights = self.device.result(vector.detach(), parameters)  # it only lives until the return
         is_written = (weights != parameters).any() and np.isfinite(weights).all()
         return weights - parameters if is_written else None
 
     def steps_on_own_module(self, update: Update, *, is_gradient: bool) -> bool:
         """Return whether each node must `apply` a vector. Otherwise, replicas share one step."""
-        continues_step = is_gradient and bool(self._trainer or self._behavior.writes_weights)
+        continues_step = is_gradient and bool(self._trainer or self.behavior.writes_weights)
         return self.has_state and (continues_step or _reaches_module(update))
 
     @reproducible_torch()
@@ -434,14 +474,14 @@ class Workers:
                 parts = self._step(copy, turn, update, state, parameters, gradient, factor)
             else:
                 optimizer = self._loop.load(copy, update, state)
-                optimizer.step(copy.replica.vector, self._device.tensor(gradient), factor)
+                optimizer.step(copy.replica.vector, self.device.tensor(gradient), factor)
                 parts = optimizer.state()
             is_torch = isinstance(state, TorchState)
             copy.offer_optimizer(TorchState(*parts) if is_torch else TorchState(), turn.position)
             copy.end_batch()
             parts = (is_torch and copy.edited_optimizer()) or parts
             moved, *parts = self._deduplicated(
-                self._device.copied_result(copy.replica.vector, parameters), *parts
+                self.device.copied_result(copy.replica.vector, parameters), *parts
             )
             turn.state = copy.save()._replace(optimizer=TorchState(*parts) if is_torch else None)
             return moved, type(state)(*parts), copy.replica.statistics()
@@ -463,18 +503,18 @@ class Workers:
         is_pure = not (self.step_hooks or _reaches_module(update))
         if is_pure and known and all(map(_is_same, inputs, known)):
             if self._trainer and 'on_train_batch_end' in self._trainer.hooks:
-                replica.set_gradients(self._device.tensor(gradient), optional.missing(gradient))
-            self._device.upload(results[0], replica.vector)
+                replica.set_gradients(self.device.tensor(gradient), optional.missing(gradient))
+            self.device.upload(results[0], replica.vector)
             return results[1:]
         optimizer = self._loop.load(copy, update, state)
         copy.move_to(turn.position)
         absent = optional.missing(gradient)
         with optional.local_steps() as missing:
             missing.update(absent)
-            self._loop.optimize(copy, optimizer, self._device.tensor(gradient), factor, missing)
+            self._loop.optimize(copy, optimizer, self.device.tensor(gradient), factor, missing)
         parts = optimizer.state()
         if is_pure:
-            moved = self._device.copied_result(replica.vector, parameters)
+            moved = self.device.copied_result(replica.vector, parameters)
             self._latest_step = inputs, (moved, *parts)
         return parts
 
@@ -507,9 +547,9 @@ class Workers:
     @contextmanager
     def _own_copy(self, turn: Turn, parameters: Floats, statistics: Floats) -> Iterator[ModuleCopy]:
         owner = turn.worker if self.has_state and self._has_own_copies else None
-        with self.copies.borrow(owner) as copy, self._device.torch.enable_grad():
+        with self.copies.borrow(owner) as copy, self.device.torch.enable_grad():
             copy.session = None
-            if self.has_state or not self._template.is_copyable:
+            if self.has_state or not self.template.is_copyable:
                 copy.restore(turn.state)
                 copy.offer_optimizer(_optimizer_in(turn.state), turn.position)
             if copy.trainer:
@@ -522,14 +562,14 @@ class Workers:
                 raise
 
     def _new_copy(self) -> ModuleCopy:
-        template = self._template
+        template = self.template
         module = copy_module(template.module) if template.is_copyable else template.module
         if self._is_channels_last:
-            vectorized.use_channels_last(module)
+            channels_last.use_channels_last(module)
         start_training(module)
         if not template.is_copyable:
-            move_module(module, self._device.place, template.functions)
-        replica = Replica(module, self._behavior.statistics, self._device)
+            move_module(module, self.device.place, template.functions)
+        replica = Replica(module, self.behavior.statistics, self.device)
         if self._start:
             replica.load(*self._start)
         shared = [] if template.is_copyable else shared_state(template.functions, module)
@@ -538,8 +578,8 @@ class Workers:
 
     @cached_property
     def _is_channels_last(self) -> bool:
-        is_possible = self._template.is_copyable and not self._device.is_gpu
-        return is_possible and vectorized.favors_channels_last(self._template)
+        is_possible = self.template.is_copyable and not self.device.is_gpu
+        return is_possible and channels_last.favors_channels_last(self.template)
 
 
 def _reaches_module(update: Update) -> bool:

@@ -9,7 +9,7 @@ from bosphorus.simulator.assembly.directions import declared_directions
 from bosphorus.simulator.diagnostics.errors import DataError
 from bosphorus.simulator.keys.schema import Scenario
 from bosphorus.simulator.learning import Dataset, Model
-from bosphorus.simulator.learning.detection import metric_directions
+from bosphorus.simulator.learning.torch_backend.detection import metric_directions
 from bosphorus.simulator.registry.metrics import ProbeProperties, ScoreProperties, rankable_metrics
 from bosphorus.simulator.results.directions import direction_problem
 from bosphorus.simulator.results.measures import AVERAGE_MODEL_SCORES, METRICS

@@ -14,7 +14,7 @@ from bosphorus.simulator.assembly.setup import RunSetup
 from bosphorus.simulator.diagnostics.errors import DataError
 from bosphorus.simulator.diagnostics.notices import warn
 from bosphorus.simulator.learning import Dataset
-from bosphorus.simulator.learning.detection import is_torch_model
+from bosphorus.simulator.learning.torch_backend.detection import is_torch_model
 from bosphorus.simulator.robust.attacks.composition import RANGE_SAMPLES, compose
 from bosphorus.simulator.robust.attacks.images import read_pattern
 from bosphorus.simulator.robust.attacks.measured_sets import is_targeted
@@ -41,7 +41,9 @@ def warn_about_backdoors(setup: RunSetup) -> None:
         _warn_of_several_targets([attack for attack in targeted if is_targeted(attack, test)])
     for attack in targeted:
         _warn_of_pattern_scale(attack, data)
-    has_classes = not is_torch_model(model) or model.has_accuracy or model.trainable.predict
+    has_classes = (
+        not is_torch_model(model) or model.scorer.has_accuracy or model.scorer.trainable.predict
+    )
     if data.task.labels and not has_classes and any(is_targeted(item, test) for item in targeted):
         warn(NO_CLASSES, kind='assumption_violated')
 

@@ -16,8 +16,8 @@ from bosphorus.simulator.compression.shaped import ShapedCode
 from bosphorus.simulator.diagnostics.messages import Diagnostic
 from bosphorus.simulator.diagnostics.notices import warn
 from bosphorus.simulator.keys.schema import Learning, Scenario
-from bosphorus.simulator.learning.detection import is_torch_model
 from bosphorus.simulator.learning.models.gradient_cost import PASSES_PER_GRADIENT
+from bosphorus.simulator.learning.torch_backend.detection import is_torch_model
 from bosphorus.simulator.signatures import Choice
 from bosphorus.simulator.training import RunInfo
 from bosphorus.simulator.training.basics.footprint.scale import HUGE_DIMENSION

@@ -8,8 +8,8 @@ from numpy.typing import NDArray
 from bosphorus.simulator.assembly.setup import LearningSetup
 from bosphorus.simulator.diagnostics.notices import warn
 from bosphorus.simulator.keys.schema import Learning
-from bosphorus.simulator.learning.detection import is_torch_model
 from bosphorus.simulator.learning.samples.padding import row_lengths
+from bosphorus.simulator.learning.torch_backend.detection import is_torch_model
 
 _TOLERANCE = 1.25  # by which a test text may lengthen the simulated samples
 

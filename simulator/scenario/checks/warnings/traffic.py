@@ -11,7 +11,7 @@ import numpy as np
 from bosphorus.simulator.diagnostics.errors import AlgorithmError
 from bosphorus.simulator.keys.schema import Scenario
 from bosphorus.simulator.learning.arrays import Integers
-from bosphorus.simulator.learning.detection import is_torch_model
+from bosphorus.simulator.learning.torch_backend.detection import is_torch_model
 from bosphorus.simulator.registry import CollectiveProperties
 from bosphorus.simulator.signatures import Choice
 from bosphorus.simulator.training import RunInfo

@@ -10,7 +10,7 @@ from typing import Annotated, Any
 from annotated_types import Ge
 
 from bosphorus.simulator.aliases import Alias
-from bosphorus.simulator.training.algorithms.federated.client import client
+from bosphorus.simulator.training.algorithms.federated.client import client, send_update
 from bosphorus.simulator.training.algorithms.federated.declaration import federated
 from bosphorus.simulator.training.algorithms.federated.fedavg_options import (
     FedAvgOptions,
@@ -21,7 +21,6 @@ from bosphorus.simulator.training.algorithms.federated.options import Epochs, po
 from bosphorus.simulator.training.algorithms.federated.privacy import PrivateMean
 from bosphorus.simulator.training.algorithms.federated.secure_aggregation import (
     SecureServer,
-    send_update,
 )
 from bosphorus.simulator.training.algorithms.federated.server import Server
 from bosphorus.simulator.training.basics.footprint.memory import algorithm_state

@@ -8,7 +8,7 @@ from typing import Annotated, Any
 
 from annotated_types import MinLen
 
-from bosphorus.simulator.learning.models.layout import head_layers, normalization_slices
+from bosphorus.simulator.learning.layout import head_layers, normalization_slices
 from bosphorus.simulator.registry import SAMPLERS
 from bosphorus.simulator.robust.aggregation import inputs_of
 from bosphorus.simulator.training.algorithms.federated.layers import (

@@ -16,13 +16,13 @@ from collections.abc import Collection, Sequence
 from dataclasses import dataclass
 from functools import partial
 from math import ceil, sqrt
-from typing import NamedTuple
 
 import numpy as np
 
 from bosphorus.simulator.diagnostics.errors import ScenarioError
 from bosphorus.simulator.diagnostics.notices import warn
 from bosphorus.simulator.learning.arrays import Floats
+from bosphorus.simulator.training.algorithms.federated.client import Workload
 from bosphorus.simulator.training.algorithms.federated.options import RoundOptions
 from bosphorus.simulator.training.algorithms.federated.round_checks import Rounds
 from bosphorus.simulator.training.algorithms.federated.secure_settings import (
@@ -46,28 +46,12 @@ MAX_ROUNDING_FRACTION = 0.5  # of the root mean square of an update
 NEGLIGIBLE_ROUNDING = 1e-4  # per entry; the updates of a converged model fall below any error
 
 
-class Workload(NamedTuple):
-    """A client's computation time in a stage, and the size of its reply in bytes."""
-
-    seconds: float
-    size: float
-
-
 def answer_key_requests(node: Node) -> Steps:
     """Run a client's side of the three stages that exchange keys."""
     while node.running:
         request = yield node.receive(*REPLIES)
         yield node.occupy(request.workload.seconds, request.kind)
         node.reply_with_size(request, REPLIES[request.kind], request.workload.size)
-
-
-def send_update(node: Node, task: Message, change: Vector) -> Steps:
-    """Reply to a task with *change*, after masking it if the server aggregates securely."""
-    if isinstance(masking := getattr(task, 'masking', None), Workload):
-        yield node.occupy(masking.seconds, 'mask')
-        node.reply_with_size(task, 'update', masking.size, change=change)
-    else:
-        node.reply(task, 'update', change=change)
 
 
 @dataclass

@@ -4,7 +4,6 @@ from __future__ import annotations
 
 from collections.abc import Callable, Iterator, Sequence
 from functools import cached_property, update_wrapper
-from itertools import chain
 from typing import Annotated, Any
 
 import numpy as np
@@ -13,7 +12,7 @@ from annotated_types import Ge
 from bosphorus.simulator.diagnostics.errors import PlacementError
 from bosphorus.simulator.learning import Learning, freeze_array
 from bosphorus.simulator.learning.arrays import Floats, Integers
-from bosphorus.simulator.learning.gradients.requests import GRADIENT
+from bosphorus.simulator.learning.gradients.requests import Result
 from bosphorus.simulator.registry import ALL_REDUCES, TrainingProperties
 from bosphorus.simulator.registry.message_load import MessageLoad
 from bosphorus.simulator.signatures import Choice
@@ -216,16 +215,9 @@ def steps(
     )
     batches = checkpoints.batches
 
-    def request(model: Floats) -> list[list[tuple[Any, int]]]:
+    def sample_batches() -> None:
         if board.rounds not in batches:
             batches[board.rounds] = [learning.next_batches(k, 1) for k in range(replicas)]
-        sampled = enumerate(batches[board.rounds])
-        requests = [
-            _request_gradients(learning, k, model, micro_batches, *batch) for k, batch in sampled
-        ]
-        for pending, _ in chain.from_iterable(requests):
-            pending.request.round = board.rounds + 1
-        return requests
 
     samples = sum(learning.batch(k) for k in range(replicas))
     while board.wants(board.rounds + 1):
@@ -234,13 +226,13 @@ def steps(
             board.round_done(samples=samples)
             yield from checkpoints.after_round()
             continue
-        model: Any = board.parameters
-        requests = request(model)
+        sample_batches()
         yield from execution.execution(board.rounds + 1)
-        if board.parameters is not model:
-            model = board.parameters
-            requests = request(model)
-        results = [_average_micro_batches(parts) for parts in requests]
+        sample_batches()  # a crash may have rolled the model back
+        model: Any = board.parameters
+        results = _compute_gradients(
+            learning, model, batches[board.rounds], micro_batches, board.rounds + 1
+        )
         gradients = [gradient for gradient, _ in results]
         mean = gradients[0] if replicas == 1 else np.mean(gradients, axis=0)
         updated, checkpoints.optimizer_state = optimizer.update(
@@ -252,23 +244,30 @@ def steps(
         yield from checkpoints.after_round()
 
 
-def _request_gradients(
-    learning: Learning, replica: int, model: Floats, parts: int, batches: Any, noise: Any
-) -> list[tuple[Any, int]]:
-    """Request the gradient of each micro-batch, and return (request, samples) pairs."""
-    draws = [None] * parts if noise is None else np.array_split(noise, parts, axis=1)
+def _compute_gradients(
+    learning: Learning, model: Floats, batches: Sequence[Any], parts: int, round_: int
+) -> list[tuple[Floats, float]]:
+    """Return each replica's gradient and loss, from *parts* micro-batches of its batch."""
+    requests = []
+    for replica, (rows, noise) in enumerate(batches):
+        draws = [None] * parts if noise is None else np.array_split(noise, parts, axis=1)
+        for part, draw in zip(np.array_split(rows, parts, axis=1), draws, strict=True):
+            request = learning.pool.request(replica, model, part, draw)
+            request.round = round_
+            requests.append((replica, request))
+    results = learning.pool.compute(requests)
+    samples = [request.batches.size for _, request in requests]
     return [
-        (learning.pool.request_steps(replica, model, part, GRADIENT, noise=draw), part.shape[1])
-        for part, draw in zip(np.array_split(batches, parts, axis=1), draws, strict=True)
+        _average_micro_batches(results[start : start + parts], samples[start : start + parts])
+        for start in range(0, len(results), parts)
     ]
 
 
-def _average_micro_batches(parts: Sequence[tuple[Any, int]]) -> tuple[Floats, float]:
+def _average_micro_batches(results: Sequence[Result], samples: list[int]) -> tuple[Floats, float]:
     """Average the gradients and losses of micro-batches, weighted by their sample counts."""
-    requests, samples = zip(*parts, strict=True)
-    if len(requests) == 1:
-        return requests[0].value, requests[0].loss
-    vectors = [request.value for request in requests]
+    if len(results) == 1:
+        return results[0].value, results[0].loss
+    vectors = [result.value for result in results]
     mean = np.average(np.asarray(vectors, np.float64), axis=0, weights=samples)
-    loss = float(np.average([request.loss for request in requests], weights=samples))
+    loss = float(np.average([result.loss for result in results], weights=samples))
     return np.asarray(mean, vectors[0].dtype), loss

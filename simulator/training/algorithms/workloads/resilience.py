@@ -170,8 +170,7 @@ def gradients(learning: Learning, parameters: Floats, workers: int) -> Floats:
 
     The result has shape (workers, d).
     """
-    pending = [learning.request(worker, parameters) for worker in range(workers)]
-    return np.stack([request.value for request in pending])
+    return np.stack(learning.gradients(range(workers), parameters))
 
 
 def full_gradient(learning: Learning, parameters: Floats) -> Floats:

@@ -23,7 +23,7 @@ TRUSTED = frozenset({
     f'{_TRAINING}.runtime.compute.modules.NodeModules',
     f'{_TRAINING}.runtime.compute.recounts.Recounts',
     # Holders of the results of earlier steps, whose order and inputs are in the checksum.
-    f'{_LEARNING}.torch_backend.functions.meter.Meter',
+    f'{_LEARNING}.torch_backend.preparation.flops.meter.Meter',
     f'{_LEARNING}.torch_backend.optimizers.missing_gradients.OptionalGradients',
     f'{_TRAINING}.basics.journal.state.State',
     f'{_TRAINING}.measurement.progress.evaluations.Snapshot',

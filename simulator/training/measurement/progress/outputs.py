@@ -10,7 +10,7 @@ from numpy.typing import NDArray
 
 from bosphorus.simulator.cluster.networking.transport import downloaded_bytes, uploaded_bytes
 from bosphorus.simulator.learning.arrays import DIVERGENCE, Floats
-from bosphorus.simulator.learning.models.layout import checkpoint
+from bosphorus.simulator.learning.layout import checkpoint
 from bosphorus.simulator.learning.scores.probe import sample_training_set
 from bosphorus.simulator.recording import Progress
 from bosphorus.simulator.recording.files import LazyRows

@@ -13,8 +13,8 @@ from numpy.typing import NDArray
 from bosphorus.simulator.diagnostics.notices import warn
 from bosphorus.simulator.learning import Learning
 from bosphorus.simulator.learning.data import Samples
-from bosphorus.simulator.learning.detection import is_torch_model
 from bosphorus.simulator.learning.models.predictions import collect_predictions, join_pairs
+from bosphorus.simulator.learning.torch_backend.detection import is_torch_model
 from bosphorus.simulator.robust.attacks.composition import compose
 from bosphorus.simulator.robust.attacks.measured_sets import (
     build_test_set,
@@ -107,11 +107,11 @@ class AttackSuccess(Monitor):
 
     def _scores(self, test_set: TriggeredSet, scored: ScoredModel) -> tuple[float, float]:
         (samples, labels), model = test_set, self._learning.model
-        if is_torch_model(model) and not model.has_accuracy:
+        if is_torch_model(model) and not model.scorer.has_accuracy:
             statistics = scored.statistics
             if statistics is None:
                 statistics = self._learning.statistics()
-            outputs = model.outputs_of_predict(scored.model.value, samples, statistics)
+            outputs = model.scorer.outputs_of_predict(scored.model.value, samples, statistics)
             classes = _read_classes(outputs, samples.targets.shape, self._test.classes)
             return _agreement(classes, samples.targets), _agreement(classes, labels)
         if labels is None:

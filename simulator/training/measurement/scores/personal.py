@@ -11,8 +11,8 @@ import numpy as np
 from bosphorus.simulator.diagnostics.errors import DataError
 from bosphorus.simulator.learning import Learning, Samples
 from bosphorus.simulator.learning.arrays import Floats
+from bosphorus.simulator.learning.layout import normalization_layers
 from bosphorus.simulator.learning.models import Evaluation
-from bosphorus.simulator.learning.models.layout import normalization_layers
 from bosphorus.simulator.learning.samples.client_validation import client_validation_sets
 from bosphorus.simulator.learning.samples.held_out import NEEDS_CLIENT_TESTS
 from bosphorus.simulator.recording.section import wants_personal_models

@@ -13,13 +13,13 @@ from numpy.typing import NDArray
 from bosphorus.simulator.diagnostics.errors import DataError
 from bosphorus.simulator.learning import Learning, Samples
 from bosphorus.simulator.learning.arrays import Floats
-from bosphorus.simulator.learning.detection import is_torch_model
 from bosphorus.simulator.learning.scores.output_scores import (
     OutputsAndTargets,
     compute_outputs,
     in_target_units,
     root_mean_square_error,
 )
+from bosphorus.simulator.learning.torch_backend.detection import is_torch_model
 from bosphorus.simulator.training.measurement.progress.evaluations import ScoredModel, map_tested
 from bosphorus.simulator.training.measurement.progress.scoreboard import Scoreboard
 
@@ -42,7 +42,7 @@ def tested_outputs(
             inputs = _transformed(samples.inputs, transform, data.task.tokens)
             samples = Samples(inputs, samples.targets)
         if is_torch_model(model):
-            outputs = model.outputs_of_predict(parameters, samples, statistics)
+            outputs = model.scorer.outputs_of_predict(parameters, samples, statistics)
             if outputs is not None:
                 return in_target_units(outputs.astype(np.float64), samples.targets, data)
         return compute_outputs(model, parameters, samples, statistics, data)

@@ -32,7 +32,7 @@ class TrainableMetrics(Monitor):
         self._module = module
         self._history: History = {}  # of Lightning; a resumed run gets it from `observe`
         has_custom_target = board.target is not None and board.target.is_custom
-        if has_custom_target and 'target_metric' in module.metric_directions():
+        if has_custom_target and 'target_metric' in module.scorer.metric_directions():
             raise DataError(
                 'A run with a target for a custom metric stores that target as `target_metric`, '
                 'which is also the name of one of your metrics. Rename that metric.'
@@ -41,7 +41,7 @@ class TrainableMetrics(Monitor):
 
     def round_counted(self) -> None:
         """Update the round that the module's evaluations see."""
-        self._module.completed_rounds = self._board.rounds
+        self._module.workers.completed_rounds = self._board.rounds
 
     def tested(self) -> None:
         """Record the metrics, if the target needs them."""
@@ -55,7 +55,7 @@ class TrainableMetrics(Monitor):
 
     def _record(self) -> None:
         evaluations = self._board.evaluations
-        if not self._module.has_metrics or not (models := evaluations.scored_models()):
+        if not self._module.scorer.has_metrics or not (models := evaluations.scored_models()):
             return
         rows, self._history = self._board.observe(lambda: self._measure(models))
         for name, value, best, is_averaged in rows:
@@ -69,7 +69,10 @@ class TrainableMetrics(Monitor):
         """Return the mean of each metric over *models*, and the history after the first model."""
         results = map_tested(self._measure_one, self._learning, models)
         names = dict.fromkeys(name for values, _ in results for name in values)
-        best, averaged = self._module.metric_directions(), self._module.averaged_metrics
+        best, averaged = (
+            self._module.scorer.metric_directions(),
+            self._module.scorer.averaged_metrics,
+        )
         rows = []
         for name in names:
             mean = float(np.mean([values[name] for values, _ in results if name in values]))
@@ -80,4 +83,6 @@ class TrainableMetrics(Monitor):
         self, parameters: Floats, samples: Samples, statistics: Floats
     ) -> tuple[dict[str, float], History]:
         history = dict(self._history)
-        return self._module.measure(parameters, samples, statistics.ravel(), history), history
+        return self._module.scorer.measure(
+            parameters, samples, statistics.ravel(), history
+        ), history

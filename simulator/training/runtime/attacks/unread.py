@@ -11,7 +11,7 @@ from __future__ import annotations
 
 from collections.abc import Sequence
 
-from bosphorus.simulator.learning.detection import is_torch_model
+from bosphorus.simulator.learning.torch_backend.detection import is_torch_model
 from bosphorus.simulator.training.basics.adversary import Attackers, gradient_factor
 from bosphorus.simulator.training.basics.journal.marks import Skippable
 from bosphorus.simulator.training.basics.options import Settings

@@ -78,9 +78,9 @@ class NodeModules(Monitor):
         learning = experiment.learning
         updates = [optimizer.update for optimizer in (experiment.optimizer, outer) if optimizer]
         model.workers.start(
-            updates, (learning.initial, learning.pool.statistics), model.trainable.module
+            updates, (learning.initial, learning.pool.statistics), model.scorer.trainable.module
         )
-        model.scored_state = self._scored_state
+        model.workers.scored_state = self._scored_state
         if graph.journal is not None:
             graph.journal.diagnostics.counters += model.workers.counters
             traits = [update.traits for update in map(module_update, updates) if update]
@@ -208,5 +208,5 @@ class NodeModules(Monitor):
                 'no node applies a whole gradient. Set `shards: 1`, or take local steps.'
             )
         held, learning = self._board.held, self._board.learning
-        if self._model.has_end_hooks and held is not None and learning is not None:
-            self._model.end_training(held.value, learning.statistics())
+        if self._model.scorer.has_end_hooks and held is not None and learning is not None:
+            self._model.scorer.end_training(held.value, learning.statistics())

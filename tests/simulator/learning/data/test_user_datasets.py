@@ -17,6 +17,7 @@ from bosphorus.simulator.learning.models.linear import linear
 from bosphorus.simulator.registry import ATTACKS, PARTITIONS
 from bosphorus.simulator.seeds import Seeds
 from bosphorus.simulator.training.basics.adversary import Adversary, Attackers, AttackPeriod
+from tests.computed import next_gradient
 
 RNG = np.random.default_rng(0)
 INPUTS = RNG.standard_normal((100, 4)).astype(np.float32)
@@ -215,7 +216,7 @@ def test_transforms_are_new_per_access_and_depend_only_on_the_worker():
 def test_a_gradient_is_that_of_the_transformed_batch():
     learning = learning_of((NOISY, TEST))
     _, (inputs, labels) = next_batch(learning_of((NOISY, TEST)), 1)
-    gradient = learning.request(1, np.zeros(15, np.float32)).value
+    gradient = next_gradient(learning, 1, np.zeros(15, np.float32))
     errors = (1 / 3 - np.eye(3)[labels]) / len(labels)
     assert gradient == pytest.approx([*(inputs.T @ errors).ravel(), *errors.sum(0)], abs=1e-6)
 

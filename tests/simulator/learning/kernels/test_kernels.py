@@ -32,6 +32,7 @@ from bosphorus.simulator.learning.sums import (
     sum_in_order,
 )
 from bosphorus.simulator.learning.torch_backend.networks.network import by_torch
+from tests.computed import steps_request
 
 IMAGES = Task((13, 10, 3), 4)
 SERIES = Task((6, 3), 4)
@@ -158,11 +159,11 @@ def test_fused_sgd_steps_are_bitwise_gradient_then_update(name, shared):
     samples = Samples(np.concatenate(inputs), targets.ravel())
     batches, factors = np.arange(21).reshape(3, 7), np.array([[1, 0.5, 0.3], [2, 1, 1], [1, 1, 0]])
     pool, optimizer = GradientPool(model, samples), sgd(lr=0.01)
-    pending = [
-        pool.request_steps(worker, starts[worker], batches, optimizer, factors=factors[worker])
+    requests = [
+        steps_request(pool, worker, starts[worker], batches, optimizer, factors=factors[worker])
         for worker in range(3)
     ]
-    for expected, own_factors, result in zip(starts, factors, pending, strict=True):
+    for expected, own_factors, result in zip(starts, factors, pool.compute(requests), strict=True):
         vector = expected[None]
         for step, factor in enumerate(own_factors):
             batch = inputs[step, None], targets[step, None]
@@ -255,6 +256,7 @@ def test_freshly_compiled_and_cached_kernels_give_the_same_bits(tmp_path):
 
 SMALL_MLP = """
 import sys
+from dataclasses import replace
 from bosphorus.simulator.learning import Learning
 from bosphorus.simulator.learning.data.shipped import digits
 from bosphorus.simulator.learning.models.mlp import mlp
@@ -262,9 +264,11 @@ from bosphorus.simulator.learning.optimizers.descent import sgd
 from bosphorus.simulator.learning.partitions import iid
 from bosphorus.simulator.seeds import Seeds
 learning = Learning.draw(digits, iid, mlp, workers=16, seeds=Seeds(1))
-pending = [learning.request_steps(worker, learning.initial, 2, sgd()) for worker in range(16)]
-pending[0].value
-print('bosphorus.simulator.learning.models.kernels.jit' in sys.modules)  # every model's kernel imports it
+batches = [learning.next_batches(worker, 2)[0] for worker in range(16)]
+requests = [learning.pool.request(0, learning.initial, rows) for rows in batches]
+learning.pool.compute([(0, replace(request, optimizer=sgd(), state=())) for request in requests])
+# Every model's kernel imports it.
+print('bosphorus.simulator.learning.models.kernels.jit' in sys.modules)
 """
 
 

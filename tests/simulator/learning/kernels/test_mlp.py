@@ -8,7 +8,7 @@ import pytest
 from bosphorus.simulator.learning import Task
 from bosphorus.simulator.learning.arrays import freeze_array
 from bosphorus.simulator.learning.data import Samples
-from bosphorus.simulator.learning.gradients import requests
+from bosphorus.simulator.learning.gradients import layers
 from bosphorus.simulator.learning.gradients.pool import GradientPool
 from bosphorus.simulator.learning.gradients.regularization import regularization
 from bosphorus.simulator.learning.models.activations import CURVES, activation
@@ -22,6 +22,7 @@ from bosphorus.simulator.learning.optimizers.adaptive import adam, adamw
 from bosphorus.simulator.learning.optimizers.descent import sgd
 from bosphorus.simulator.learning.torch_backend.networks.network import by_torch
 from bosphorus.simulator.training.lazy.optimizers import wrap_optimizer
+from tests.computed import steps_on, steps_request
 
 TASK = Task((331,), 19)
 # The widths end within a vector, and need tiles of one to four vectors.
@@ -116,24 +117,27 @@ def local_steps(style, optimizer, *, rules=None, state=None, workers=(0, 1), dty
     starts = [(freeze_array(parameters[worker].astype(dtype)), state) for worker in workers]
     for _ in range(2):
         before = [[array.copy() for array in (start, *(own or ()))] for start, own in starts]
-        pending = [
-            pool.request_steps(
-                worker,
-                start,
-                batches[worker],
-                optimizer,
-                own,
-                factors[worker],
-                None if noise is None else noise[worker].reshape(3, 11, -1),
-            )
-            for worker, (start, own) in zip(workers, starts, strict=True)
-        ]
-        results = [(result.value, result.state) for result in pending]
+        results = pool.compute(
+            [
+                steps_request(
+                    pool,
+                    worker,
+                    start,
+                    batches[worker],
+                    optimizer,
+                    own,
+                    factors[worker],
+                    None if noise is None else noise[worker].reshape(3, 11, -1),
+                )
+                for worker, (start, own) in zip(workers, starts, strict=True)
+            ]
+        )
+        results = [(result.value, result.state) for result in results]
         np.testing.assert_equal([[start, *(own or ())] for start, own in starts], before)
         starts = results
     return [
         (result.value, result.loss, pool.running(result.worker), *result.state)
-        for result in pending
+        for result in results
     ]
 
 
@@ -146,8 +150,8 @@ def test_fused_steps_are_bitwise_gradient_then_update(style, options, monkeypatc
         patch.delattr(Network, 'losses_and_gradients')
         fused = local_steps(style, optimizer)
         np.testing.assert_equal(local_steps(style, optimizer, workers=[1]), fused[1:])
-    monkeypatch.setattr(requests, 'rule_of', lambda _: None)
-    monkeypatch.delattr(requests, '_compute_in_kernel')
+    monkeypatch.setattr(layers, 'rule_of', lambda _: None)
+    monkeypatch.delattr(layers, '_compute_in_kernel')
     np.testing.assert_equal(fused, local_steps(style, optimizer))
 
 
@@ -159,8 +163,8 @@ def test_fused_adam_steps_are_bitwise_gradient_then_update(optimizer, monkeypatc
     with monkeypatch.context() as patch:
         patch.delattr(Network, 'losses_and_gradients')
         fused = local_steps('all', optimizer)
-    monkeypatch.setattr(requests, 'rule_of', lambda _: None)
-    monkeypatch.delattr(requests, '_compute_in_kernel')
+    monkeypatch.setattr(layers, 'rule_of', lambda _: None)
+    monkeypatch.delattr(layers, '_compute_in_kernel')
     np.testing.assert_equal(fused, local_steps('all', optimizer))
 
 
@@ -215,7 +219,7 @@ def test_fused_steps_agree_with_a_pytorch_training_loop(options):
         functions.cross_entropy(functions.elu(hidden) @ weights[4] + weights[5], labels).backward()
         optimizer.step()
     pool = GradientPool(model, Samples(np.concatenate(inputs), targets.ravel()))
-    result = pool.request_steps(0, start, np.arange(65).reshape(5, 13), sgd(lr=0.05, **options))
+    result = steps_on(pool, 0, start, np.arange(65).reshape(5, 13), sgd(lr=0.05, **options))
     expected = np.concatenate([array.detach().numpy().ravel() for array in weights])
     assert_close([result.value - start], [expected - start])
     assert_close([pool.running(0)], [np.concatenate(running)])

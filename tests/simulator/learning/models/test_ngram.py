@@ -9,8 +9,9 @@ from hypothesis import strategies as st
 
 from bosphorus.simulator.diagnostics.errors import DataError
 from bosphorus.simulator.learning.models import Task
-from bosphorus.simulator.learning.models.ngram import check_counting, ngram
+from bosphorus.simulator.learning.models.ngram import ngram
 from bosphorus.simulator.learning.models.window import window_mlp
+from bosphorus.simulator.learning.optimizers.counting import check_counting
 from bosphorus.simulator.registry import OPTIMIZERS
 
 TASK = Task((7,), 4, tokens=4, steps=7, causal=True)

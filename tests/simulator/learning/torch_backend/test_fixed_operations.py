@@ -7,7 +7,7 @@ import numpy as np
 import pytest
 
 import bosphorus
-from bosphorus.simulator.learning.torch_backend.workers import workers
+from bosphorus.simulator.learning.torch_backend.engines import selection
 from tests.simulator.resume.conftest import assert_same_results, digits
 
 torch = pytest.importorskip('torch', reason='for `make test-torch`')
@@ -99,7 +99,7 @@ def hooked():
 @pytest.fixture
 def run(tmp_path_factory, monkeypatch):
     """Return the folder of a run, and whether its module was proven to have fixed operations."""
-    prove = workers.has_fixed_operations
+    prove = selection.has_fixed_operations
 
     def run(module, training='fedavg', *, may_prove=True, **learning):
         proofs = []
@@ -110,7 +110,7 @@ def run(tmp_path_factory, monkeypatch):
 
         content = digits(training, 3, learning={'model': deepcopy(module), **learning})
         with monkeypatch.context() as patch, warnings.catch_warnings(action='ignore'):
-            patch.setattr(workers, 'has_fixed_operations', recorded)
+            patch.setattr(selection, 'has_fixed_operations', recorded)
             out = tmp_path_factory.mktemp('runs')
             return bosphorus.run(content, out=out, progress=False).folders[0], any(proofs)
 

@@ -305,7 +305,7 @@ def test_a_built_in_model_is_evaluated_in_larger_batches_than_on_the_cpu(gpu):
     sizes = []
     for device in ('cpu', gpu):
         with using_device(device), training_on(TrainingData(is_builtin=True)):
-            sizes.append(resnet20(Task((32, 32, 3), 10)).default_eval_batch_size(32))
+            sizes.append(resnet20(Task((32, 32, 3), 10)).scorer.default_eval_batch_size(32))
     assert sizes == [32, 512]
 
 

@@ -111,8 +111,8 @@ def test_workers_train_a_module():
     learning = Learning.draw(digits, iid, net, workers=4, seeds=Seeds(1))
     parameters, descent = learning.initial, sgd(lr=0.3)
     for _ in range(150):
-        pending = [learning.request(worker, parameters) for worker in range(4)]
-        parameters, _ = descent.update(np.mean([p.value for p in pending], axis=0), (), parameters)
+        mean = np.mean(learning.gradients(range(4), parameters), axis=0)
+        parameters, _ = descent.update(mean, (), parameters)
     assert learning.evaluate(parameters).accuracy > 0.9
 
 

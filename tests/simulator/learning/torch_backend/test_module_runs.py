@@ -15,7 +15,7 @@ from bosphorus.simulator.assembly.model_files import read_model
 from bosphorus.simulator.assembly.weights import write_weights
 from bosphorus.simulator.cli import main
 from bosphorus.simulator.diagnostics.errors import BosphorusError, DataError
-from bosphorus.simulator.learning.gradients import requests
+from bosphorus.simulator.learning.gradients import threads as gradient_threads
 
 torch = pytest.importorskip('torch', reason='for `make test-torch`')
 safetensors = pytest.importorskip('safetensors.torch')
@@ -361,10 +361,10 @@ def test_dropout_and_batch_norm_do_not_depend_on_the_number_of_threads(tmp_path,
     module = nn.Sequential(resnet(1), nn.Dropout(0.5), nn.Linear(10, 10))
     training = {'fedavg': {'local_epochs': 1}}
     unequal = scenario(module, training, rounds=2, clients=5, partition={'dirichlet': {'alpha': 1}})
-    monkeypatch.setattr(requests, 'THREAD_FLOPS', 0)
+    monkeypatch.setattr(gradient_threads, 'THREAD_FLOPS', 0)
 
     def model_with(threads, name):
-        monkeypatch.setattr(requests, '_threads', lambda: threads)
+        monkeypatch.setattr(gradient_threads, '_threads', lambda: threads)
         [folder] = bosphorus.run(unequal, out=tmp_path / name, progress=False).folders
         return (folder / 'model.npz').read_bytes()
 

@@ -10,7 +10,7 @@ import bosphorus
 from bosphorus.simulator.diagnostics.errors import BosphorusError, DataError
 from bosphorus.simulator.diagnostics.notices import collect_warnings
 from bosphorus.simulator.learning import Task
-from bosphorus.simulator.learning.models.layout import normalization_layers
+from bosphorus.simulator.learning.layout import normalization_layers
 from bosphorus.simulator.learning.torch_backend.model import build_plugin_model
 
 torch = pytest.importorskip('torch', reason='for `make test-torch`')

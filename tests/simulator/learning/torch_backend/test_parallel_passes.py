@@ -94,7 +94,7 @@ def pool(monkeypatch):
 
 def wrap(build):
     model = TorchModel(build, Task((4,), 3))
-    model.eval_batch_size = SIZE
+    model.scorer.eval_batch_size = SIZE
     with seeded(0):
         module = as_trainable(build()).module
     parameters = nn.utils.parameters_to_vector(module.parameters()).detach().numpy()
@@ -123,7 +123,7 @@ def test_the_scores_are_those_of_a_plain_loop(pool, effect, first):
     assert model.evaluate(parameters, INPUTS, LABELS).loss == pytest.approx(loss, rel=1e-6)
     assert bool(pool._threads) == (effect == 'none' or first > 0)
     model, parameters = wrap(build)
-    pairs = model.classify(parameters, Samples(INPUTS, LABELS), model.statistics)
+    pairs = model.scorer.classify(parameters, Samples(INPUTS, LABELS), model.statistics)
     assert pairs.tolist() == [LABELS.tolist(), predictions.tolist()]
 
 

@@ -12,7 +12,7 @@ import bosphorus
 from bosphorus.simulator.diagnostics.errors import BosphorusError, DataError
 from bosphorus.simulator.diagnostics.notices import collect_warnings
 from bosphorus.simulator.learning import Task
-from bosphorus.simulator.learning.detection import optimizer_for
+from bosphorus.simulator.learning.torch_backend.detection import optimizer_for
 from bosphorus.simulator.learning.torch_backend.model import build_plugin_model
 from bosphorus.simulator.learning.torch_backend.optimizers.update import TorchUpdate
 
@@ -74,7 +74,7 @@ def evaluation(model, task, samples, batch_size):
     """Return the test scores of a module's own weights, the loss name and the warnings."""
     with collect_warnings() as messages:
         wrapped = build_plugin_model(lambda: model, task)
-        wrapped.eval_batch_size = batch_size
+        wrapped.scorer.eval_batch_size = batch_size
         parameters = wrapped.reset(np.random.default_rng(0))
         scores = wrapped.evaluate(parameters, *(tensor.numpy() for tensor in samples.tensors))
     return scores, wrapped.loss_name, messages

@@ -30,8 +30,12 @@ def measure(trainable, task=SCALARS):
     samples = Samples(inputs, np.arange(20) % 2 if task.labels else inputs[:, :1] - 0.5)
     with collect_warnings() as messages:
         model = build_plugin_model(lambda: trainable, task)
-        directions = model.metric_directions()
-        return model.measure(model.reset(rng), samples, model.statistics), directions, messages
+        directions = model.scorer.metric_directions()
+        return (
+            model.scorer.measure(model.reset(rng), samples, model.statistics),
+            directions,
+            messages,
+        )
 
 
 @pytest.mark.parametrize(

@@ -228,7 +228,7 @@ def test_frozen_parameters_follow_the_seed(tuned):
         learning = Learning.draw(
             digits, iid, lambda task: build_plugin_model(tuned, task), workers=1, seeds=Seeds(seed)
         )
-        return learning.model.frozen_arrays()['body/weight']
+        return learning.model.tensors.frozen_arrays()['body/weight']
 
     assert (body(1) == body(1)).all()
     assert (body(1) != body(2)).any()

@@ -94,10 +94,10 @@ def measured(model):
         wrapped = build_plugin_model(
             model if callable(model) else lambda: model, Task((4,), 2, is_native=True)
         )
-        wrapped.eval_batch_size = 7
+        wrapped.scorer.eval_batch_size = 7
         wrapped.reset(np.random.default_rng(0))
         samples = Samples(INPUTS, LABELS)
-        values = [wrapped.measure(vector, samples, wrapped.statistics) for vector in VECTORS]
+        values = [wrapped.scorer.measure(vector, samples, wrapped.statistics) for vector in VECTORS]
     return {name: [row[name] for row in values] for name in values[0]}, messages
 
 

@@ -71,10 +71,10 @@ def distance_to_kink(layer, inputs):
 def test_gradients_differ_only_by_rounding_away_from_kinks(seed):
     module, inputs = random_chain(random.Random(seed))
     model = build_plugin_model(lambda: module, Task(inputs, CLASSES))
-    assert model.twin, model.twin_reason
+    assert model.engines.proofs.twin, model.engines.proofs.twin_reason
     with training_on(TrainingData(backend='torch')):
         reference = build_plugin_model(lambda: module, Task(inputs, CLASSES))
-    assert reference.twin is None
+    assert reference.engines.proofs.twin is None
 
     rng, distances = np.random.default_rng(seed), []
     parameters = model.init(rng)[None]

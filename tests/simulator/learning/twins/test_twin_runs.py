@@ -13,7 +13,8 @@ import bosphorus
 from bosphorus.plugin import Optimizer, algorithm
 from bosphorus.simulator.cli.check import check
 from bosphorus.simulator.learning.data import Samples
-from bosphorus.simulator.learning.gradients import requests
+from bosphorus.simulator.learning.gradients import engine, layers, requests
+from bosphorus.simulator.learning.gradients import threads as gradient_threads
 from bosphorus.simulator.learning.models.kernels.mlp import CompiledMlp
 from bosphorus.simulator.learning.task import Task
 from bosphorus.simulator.learning.torch_backend.engines.twins import chain
@@ -172,12 +173,12 @@ def test_the_kernel_applies_the_local_steps(tmp_path, optimizer):
 @pytest.mark.parametrize('model', [Mlp, Cnn])
 def test_threads_and_chunks_change_no_bit(tmp_path, monkeypatch, model):
     content = scenario(tmp_path, model, IMAGE, optimizer=MOMENTUM)
-    monkeypatch.setattr(requests, '_threads', lambda: None)
+    monkeypatch.setattr(gradient_threads, '_threads', lambda: None)
     together = train(tmp_path, content)
     with ThreadPoolExecutor(3) as threads:
-        monkeypatch.setattr(requests, 'THREAD_FLOPS', 0)
-        monkeypatch.setattr(requests, '_threads', lambda: threads)
-        monkeypatch.setattr(requests, 'chunks', lambda n, _: [slice(k, k + 1) for k in range(n)])
+        monkeypatch.setattr(gradient_threads, 'THREAD_FLOPS', 0)
+        monkeypatch.setattr(gradient_threads, '_threads', lambda: threads)
+        monkeypatch.setattr(layers, 'chunks', lambda n, _: [slice(k, k + 1) for k in range(n)])
         assert_same_outcome(train(tmp_path, content), together, tolerance=0)
 
 
@@ -188,8 +189,8 @@ def test_a_request_takes_its_path_whatever_is_computed_with_it(rng):
     turn = requests.Turn()
     plain = requests.GradientRequest(*fields)
     with_turn = requests.GradientRequest(*fields, turn=turn)
-    [alone] = requests.compute_batch(model, samples, [plain])
-    *_, last = requests.compute_batch(model, samples, [plain, with_turn, plain])
+    [alone] = engine.compute_batch(model, samples, [plain])
+    *_, last = engine.compute_batch(model, samples, [plain, with_turn, plain])
     np.testing.assert_array_equal(last[0], alone[0])
     assert turn.position.steps == 1
 
@@ -230,8 +231,8 @@ def test_a_killed_run_resumes_to_the_same_bits(tmp_path, model):
 
 def reason_of(module):
     model = build_plugin_model(lambda: module, Task(IMAGE, 10))
-    assert model.twin is None
-    return model.twin_reason
+    assert model.engines.proofs.twin is None
+    return model.engines.proofs.twin_reason
 
 
 @pytest.mark.parametrize(

@@ -11,6 +11,7 @@ from bosphorus.simulator.training.basics.adversary import (
     AttackPeriod,
     AttackTime,
 )
+from tests.computed import next_gradient
 
 BYZANTINE = 2
 WITHOUT_A_RULE = {'pairwise', 'push_sum', 'gradient_tracking', 'd2', 'relay_sgd'}
@@ -88,7 +89,7 @@ def test_dissensus_leaves_peers_to_train_alone_in_any_order_of_events(
     for peer in set(range(7)) - {attacker}:
         model = learning.initial
         for _ in range(3):
-            model = model - np.float32(0.1) * learning.request(peer, model).value
+            model = model - np.float32(0.1) * next_gradient(learning, peer, model)
         np.testing.assert_allclose(run.models[peer], model, atol=1e-5)
 
 

@@ -8,6 +8,7 @@ from bosphorus.simulator.compression import compose_stages
 from bosphorus.simulator.registry import COMPRESSORS
 from bosphorus.simulator.training import Every
 from bosphorus.simulator.training.basics.overlays.consensus import default_consensus_step
+from tests.computed import next_gradient
 from tests.topologies.weights import metropolis
 
 TOP = [{'top_k': {'count': 2}}]
@@ -54,7 +55,7 @@ def test_choco_matches_the_algorithm_of_its_paper(tools, sigma):
     models, public = run.starts, np.tile(learning.initial, (5, 1))  # which all peers know
     for _ in range(5):
         half = np.stack(
-            [models[w] - np.float32(0.2) * learning.request(w, models[w]).value for w in range(5)]
+            [models[w] - np.float32(0.2) * next_gradient(learning, w, models[w]) for w in range(5)]
         )
         for peer, difference in enumerate(models - public):
             kept = np.argsort(-np.abs(difference), kind='stable')[:2]

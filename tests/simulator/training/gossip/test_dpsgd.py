@@ -4,6 +4,7 @@ import numpy as np
 import pytest
 
 from bosphorus.topologies.mixing import host_graph, spectral_gap
+from tests.computed import next_gradient, next_steps
 from tests.topologies.weights import MIXINGS
 
 GRAPHS = [
@@ -74,7 +75,7 @@ def test_a_round_gives_the_mixed_models_minus_the_gradient_step(tools, sigma):
     learning = tools.make('ring', **options).learning  # the same draws once more
     models = run.starts
     for _ in range(4):
-        gradients = [learning.request(w, models[w]).value for w in range(5)]
+        gradients = [next_gradient(learning, w, models[w]) for w in range(5)]
         models = (matrix @ models - 0.2 * np.stack(gradients)).astype(np.float32)
     np.testing.assert_allclose(run.models, models, atol=1e-5)
 
@@ -90,7 +91,7 @@ def test_local_steps_run_before_or_during_mixing(tools, steps, overlap):
     learning = tools.make('ring', **options).learning
     models = run.starts
     for _ in range(3):
-        walks = [learning.request_steps(w, models[w], steps, descent).value for w in range(4)]
+        walks = [next_steps(learning, w, models[w], steps, descent).value for w in range(4)]
         moved = np.stack(walks) - models
         models = matrix @ models + moved if overlap else matrix @ (models + moved)
         models = models.astype(np.float32)

@@ -13,6 +13,7 @@ from bosphorus.simulator.seeds import Seeds
 from bosphorus.simulator.training import Every
 from bosphorus.simulator.training.algorithms.gossip.pairwise import MAX_BACKLOG
 from bosphorus.simulator.training.basics.adversary import Adversary, Attackers
+from tests.computed import next_gradient
 
 # The links here are slow, so a peer makes one offer per MAX_BACKLOG rounds.
 
@@ -96,7 +97,7 @@ def test_a_lone_peer_descends_as_plain_sgd(tools):
     learning = tools.make('ring', workers=1).learning
     model = learning.initial
     for _ in range(6):
-        model = model - np.float32(0.2) * learning.request(0, model).value
+        model = model - np.float32(0.2) * next_gradient(learning, 0, model)
     np.testing.assert_allclose(run.models[0], model, atol=1e-5)
 
 

@@ -4,6 +4,7 @@ import numpy as np
 import pytest
 
 from bosphorus.simulator.diagnostics.errors import StalledError
+from tests.computed import next_gradient
 
 WALKS = ['push', 'pull', 'push_pull']
 
@@ -40,7 +41,7 @@ def test_gossip_learning_matches_the_recursion_of_its_paper(tools, merge):
         by_age = older[source] / total if total else 0.5
         share = np.float32({'age': by_age, 'average': 0.5, 'never': 1.0}[merge])
         merged = (1 - share) * models[target] + share * models[source]
-        gradient = learning.request(target, merged.astype(np.float32)).value
+        gradient = next_gradient(learning, target, merged.astype(np.float32))
         models[target] = merged - np.float32(0.2) * gradient
         older[target] = 1 + (
             older[source] if merge == 'never' else max(older[source], older[target])
@@ -85,7 +86,7 @@ def test_a_lone_peer_trains_once_per_period(tools, name):
     learning = tools.make('ring', workers=1).learning
     model = learning.initial
     for _ in range(5):
-        model = model - np.float32(0.2) * learning.request(0, model).value
+        model = model - np.float32(0.2) * next_gradient(learning, 0, model)
     np.testing.assert_allclose(run.models[0], model, atol=1e-6)
     assert run.summary['messages'] == 0
 

@@ -8,6 +8,7 @@ from bosphorus.simulator.learning.optimizers.descent import sgd
 from bosphorus.simulator.registry import FAULTS
 from bosphorus.simulator.results.traces import part_paths
 from bosphorus.simulator.seeds import Seeds
+from tests.computed import next_gradient, next_steps
 from tests.simulator.training.conftest import write_traces
 
 
@@ -35,7 +36,7 @@ def replayed(run, learning, rounds, gather_every=1, rate=0.1, meetings=None):
         gradients = {}
         for node, sources in sorted(run.quorums['model', step].items()):
             middle = np.median([models[source] for source in sources], axis=0).astype(np.float32)
-            gradients[node] = learning.request(workers.index(node), middle).value
+            gradients[node] = next_gradient(learning, workers.index(node), middle)
         moved = {}
         for node, sources in run.quorums['gradient', step].items():
             step_ = np.median([gradients[source] for source in sources], axis=0).astype(np.float32)
@@ -176,7 +177,7 @@ def test_local_steps_send_model_changes_to_the_servers(agree, make_experiment):
     experiment = make_experiment(workers=6, servers=6)
     model, learning = experiment.learning.initial, experiment.learning
     for _ in range(2):
-        ends = [learning.request_steps(w, model, 3, experiment.optimizer).value for w in range(6)]
+        ends = [next_steps(learning, w, model, 3, experiment.optimizer).value for w in range(6)]
         model = np.mean(ends, axis=0, dtype=np.float64).astype(np.float32)
     np.testing.assert_allclose(run.model, model, atol=1e-5)
 

@@ -34,7 +34,7 @@ from bosphorus.simulator.learning.torch_backend.proofs.screening import (
     require,
 )
 from bosphorus.simulator.learning.torch_backend.state.modes import start_training
-from bosphorus.simulator.learning.torch_backend.workers.vectorized import (
+from bosphorus.simulator.learning.torch_backend.workers.channels_last import (
     favors_channels_last,
     use_channels_last,
 )

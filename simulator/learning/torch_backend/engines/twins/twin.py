@@ -10,10 +10,18 @@ import numpy as np
 from numpy.typing import NDArray
 
 from bosphorus.simulator.host.seeding import seed_of
-from bosphorus.simulator.learning.arrays import Floats, freeze_array
-from bosphorus.simulator.learning.gradients.requests import GRADIENT, GradientRequest, ResultTuple
+from bosphorus.simulator.learning.arrays import DIVERGENCE, Floats, freeze_array
+from bosphorus.simulator.learning.data.dataset import Samples
+from bosphorus.simulator.learning.gradients.layers import LayerEngine, compute_stacked, find_kernel
+from bosphorus.simulator.learning.gradients.regularization import Regularized
+from bosphorus.simulator.learning.gradients.requests import (
+    GRADIENT,
+    GradientRequest,
+    RequestKind,
+    ResultTuple,
+)
 from bosphorus.simulator.learning.models.layer import Shape
-from bosphorus.simulator.learning.models.model import Gradients
+from bosphorus.simulator.learning.models.model import Gradients, Model
 from bosphorus.simulator.learning.models.network import Network
 from bosphorus.simulator.learning.optimizers.optimizer import State, is_builtin_update
 from bosphorus.simulator.learning.torch_backend.engines.twins.layout import Layout
@@ -37,7 +45,7 @@ class Mask(NamedTuple):
 
 
 @dataclass(frozen=True, eq=False)
-class Twin:
+class Twin(LayerEngine):
     """The built-in network of a module. Its results differ from PyTorch's only by rounding.
 
     Attributes
@@ -57,17 +65,32 @@ class Twin:
     masks: Sequence[Mask]
     min_batch_size: int
 
-    def accepts(self, request: GradientRequest) -> bool:
-        """Return whether the twin computes a request.
+    name = 'twin'
+
+    def obstacle(self, kind: RequestKind, *, has_turn: bool) -> str:
+        """Return why the twin cannot compute a request, or else ''.
 
         Only the request decides, so its rounding does not depend on when it is computed.
         """
-        return (
-            request.turn is None  # else a step or an optimizer of the user's can change the module
-            and request.pass_size is None
-            and request.batches.shape[1] >= self.min_batch_size
-            and (request.optimizer is GRADIENT or is_builtin_update(request.optimizer.update))
-        )
+        if has_turn:
+            return 'a step or an optimizer of yours can change it'
+        if kind.pass_size is not None or kind.batch_size < self.min_batch_size:
+            return 'its steps accumulate gradients or have a single sample'
+        is_builtin = kind.optimizer is GRADIENT or is_builtin_update(kind.optimizer.update)
+        return '' if is_builtin else 'its local steps use your optimizer'
+
+    def group_size(self, model: Model, kind: RequestKind, count: int, *, has_chunks: bool) -> int:
+        """Return 1, because no request affects the rounding of another."""
+        return 1
+
+    @DIVERGENCE
+    def _compute(
+        self, model: Model, samples: Samples, requests: Sequence[GradientRequest]
+    ) -> list[ResultTuple]:
+        is_plain = not isinstance(model, Regularized)  # penalties cannot be fused
+        if is_plain and (kernel := find_kernel(self.network, samples, requests[0])):
+            return [*self._map_requests(kernel, requests)]
+        return compute_stacked(model, samples, requests)
 
     def losses_and_gradients(
         self, parameters: Floats, inputs: NDArray[Any], targets: NDArray[Any], noise: Floats | None
@@ -80,7 +103,7 @@ class Twin:
         gradients = self.layout.to_module(gradients)
         return Gradients(losses, gradients, statistics[:, self.statistics_order])
 
-    def map_requests(
+    def _map_requests(
         self, compute: Callable[[GradientRequest], ResultTuple], requests: Sequence[GradientRequest]
     ) -> Iterator[ResultTuple]:
         """Call *compute* on each request in the network's order, and convert its result back.

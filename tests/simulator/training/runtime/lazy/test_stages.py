@@ -10,7 +10,8 @@ import pytest
 import bosphorus
 from bosphorus.plugin import RoundOptions, Server, algorithm, federated
 from bosphorus.simulator.compression.selection import top_k
-from bosphorus.simulator.learning.gradients import requests
+from bosphorus.simulator.learning.gradients import layers
+from bosphorus.simulator.learning.gradients import threads as gradient_threads
 from bosphorus.simulator.training.lazy import graph, linear, stages
 from bosphorus.simulator.training.runtime.recovery import restart_round
 from tests.simulator.resume.conftest import (
@@ -223,17 +224,17 @@ def test_a_killed_run_resumes_twice_on_other_threads(tmp_path, use_stages):
 def test_every_thread_trains_in_every_stage(tmp_path, use_stages, monkeypatch):
     threads = 6
     sizes = use_stages(threads)
-    compute_chunk, together = requests._compute_chunk, Barrier(threads)
+    compute_chunk, together = layers.LayerEngine._compute, Barrier(threads)
 
     def with_all_others(*arguments):
         together.wait(timeout=120)
         return compute_chunk(*arguments)
 
     with ThreadPoolExecutor(threads) as pool:
-        monkeypatch.setattr(requests, 'THREAD_FLOPS', 0)
-        monkeypatch.setattr(requests, 'chunks', lambda n, _: (slice(k, k + 1) for k in range(n)))
-        monkeypatch.setattr(requests, '_threads', lambda: pool)
-        monkeypatch.setattr(requests, '_compute_chunk', with_all_others)
+        monkeypatch.setattr(gradient_threads, 'THREAD_FLOPS', 0)
+        monkeypatch.setattr(layers, 'chunks', lambda n, _: (slice(k, k + 1) for k in range(n)))
+        monkeypatch.setattr(gradient_threads, '_threads', lambda: pool)
+        monkeypatch.setattr(layers.LayerEngine, '_compute', with_all_others)
         run(digits({'fedavg': STEPS}, rounds=1, workers=36), tmp_path)
     assert sizes == [12, 12, 12]
 

@@ -6,7 +6,8 @@ from threading import Barrier, current_thread, main_thread
 import pytest
 
 import bosphorus
-from bosphorus.simulator.learning.gradients import requests
+from bosphorus.simulator.learning.gradients import layers
+from bosphorus.simulator.learning.gradients import threads as gradient_threads
 
 
 def scenario(**learning):
@@ -37,10 +38,10 @@ def stored_model(scenario, out):
     ids=['plain', 'flip', 'kernel'],
 )
 def test_unequal_clients_overlap_and_keep_their_results(tmp_path, monkeypatch, learning):
-    monkeypatch.setattr(requests, 'THREAD_FLOPS', 0)
-    monkeypatch.setattr(requests, '_threads', lambda: None)
+    monkeypatch.setattr(gradient_threads, 'THREAD_FLOPS', 0)
+    monkeypatch.setattr(gradient_threads, '_threads', lambda: None)
     expected = stored_model(scenario(**learning), tmp_path / 'one')
-    compute_chunk, pairs, calls = requests._compute_chunk, Barrier(2), []
+    compute_chunk, pairs, calls = layers.LayerEngine._compute, Barrier(2), []
 
     def in_pairs(*arguments):
         assert current_thread() is not main_thread()
@@ -48,12 +49,14 @@ def test_unequal_clients_overlap_and_keep_their_results(tmp_path, monkeypatch, l
         return compute_chunk(*arguments)
 
     with ThreadPoolExecutor(2) as threads:
-        monkeypatch.setattr(requests, '_threads', lambda: threads)
-        monkeypatch.setattr(requests, '_compute_chunk', in_pairs)
+        monkeypatch.setattr(gradient_threads, '_threads', lambda: threads)
+        monkeypatch.setattr(layers.LayerEngine, '_compute', in_pairs)
         assert stored_model(scenario(**learning), tmp_path / 'two') == expected
     assert len(calls) == 2 * 4
 
 
 def test_small_steps_stay_in_the_calling_thread(tmp_path, monkeypatch):
-    monkeypatch.setattr(requests, '_threads', lambda: pytest.fail('Threads are slower here.'))
+    monkeypatch.setattr(
+        gradient_threads, '_threads', lambda: pytest.fail('Threads are slower here.')
+    )
     assert stored_model(scenario(), tmp_path)

@@ -17,6 +17,7 @@ from bosphorus.simulator.training.lazy.graph import Graph
 from bosphorus.simulator.training.lazy.vectors import cut
 from bosphorus.simulator.training.runtime import Vector, joined
 from bosphorus.simulator.training.runtime.compute.computing import MAX_MOMENTUM_CHAIN
+from tests.computed import next_steps
 
 WORKERS = 4
 SGD = OPTIMIZERS['sgd'](lr=0.1)
@@ -147,7 +148,7 @@ def test_lazy_evaluation_is_bitwise_equal_to_eager_evaluation(name, acts):
                 peer, promised[peer], *late.next_batches(peer, 2), optimizer, before[peer]
             )
             promised[peer], before[peer] = walk
-            done = soon.request_steps(peer, models[peer], 2, optimizer, states[peer])
+            done = next_steps(soon, peer, models[peer], 2, optimizer, states[peer])
             models[peer], states[peer] = done.value, done.state
         elif act == 'mix':
             promised[peer] = (promised[peer] + promised[other]) * 0.5

@@ -11,8 +11,8 @@ from numpy.typing import NDArray
 from bosphorus.simulator.diagnostics.errors import DataError
 from bosphorus.simulator.diagnostics.notices import warn
 from bosphorus.simulator.learning.arrays import Floats, freeze_array
-from bosphorus.simulator.learning.detection import is_torch_model
 from bosphorus.simulator.learning.models import Model, Part
+from bosphorus.simulator.learning.torch_backend.detection import is_torch_model
 
 if TYPE_CHECKING:
     from bosphorus.simulator.learning.torch_backend.model import TorchModel
@@ -85,14 +85,14 @@ def checkpoint(
         arrays |= _frozen_groups(model)
         arrays['root'] = np.array(model.root)
         arrays['input_shape'] = np.array('x'.join(map(str, model.input_shape)))
-        if adapter := model.describe_adapter():
+        if adapter := model.tensors.describe_adapter():
             arrays['adapter'] = np.array(adapter)
-        if buffers := _with_shapes(model.buffer_arrays(statistics)):
+        if buffers := _with_shapes(model.tensors.buffer_arrays(statistics)):
             arrays['buffers'] = np.concatenate([array.ravel() for array in buffers.values()])
             arrays['buffer_layout'] = np.array(list(buffers))
-        if tied := model.tied_keys():
+        if tied := model.tensors.tied_keys():
             arrays['tied'] = np.array(list(tied.items()))
-        if sparse := model.sparse_checksums():
+        if sparse := model.tensors.sparse_checksums():
             arrays['sparse'] = np.array(list(sparse.items()))
     return arrays
 
@@ -152,7 +152,7 @@ def check_same(model: Model, held: Mapping[str, NDArray[Any]]) -> None:
         )
     if is_torch_model(model):
         found = {text.rpartition(' ')[0] for text in _matching_buffers(model, held)}
-        if missing := [key for key in model.required_buffers() if key not in found]:
+        if missing := [key for key in model.tensors.required_buffers() if key not in found]:
             raise DataError(
                 f'The checkpoint lacks the running statistic {missing[0]}. Save the whole '
                 '`state_dict`, or set `start_layers: fitting`.'
@@ -275,7 +275,7 @@ def _stored_arrays(model: Model, held: Mapping[str, NDArray[Any]]) -> dict[str, 
         return arrays
     if 'buffer_layout' in held and 'buffers' in held:
         arrays.update(cut(held['buffer_layout'].tolist(), held['buffers']))
-    tied, renamed = model.tied_keys(), {}
+    tied, renamed = model.tensors.tied_keys(), {}
     for text, array in arrays.items():
         key, _, shape = (model.root + text if text.startswith('/') else text).rpartition(' ')
         renamed[f'{tied.get(key, key)} {shape}'] = array
@@ -286,13 +286,15 @@ def _matching_buffers(model: Model, held: Mapping[str, NDArray[Any]]) -> dict[st
     if not is_torch_model(model):
         return {}
     theirs = _stored_arrays(model, held)
-    return {text: theirs[text] for text in _with_shapes(model.buffer_arrays()) if text in theirs}
+    return {
+        text: theirs[text] for text in _with_shapes(model.tensors.buffer_arrays()) if text in theirs
+    }
 
 
 def _compare_sparse_tensors(model: Model, held: Mapping[str, NDArray[Any]]) -> None:
     if 'sparse' not in held or not is_torch_model(model):
         return
-    checksums = model.sparse_checksums()
+    checksums = model.tensors.sparse_checksums()
     for name, stored in held['sparse'].tolist():
         if checksums.get(name, stored) != stored:
             warn(
@@ -308,8 +310,8 @@ def _layer_of(text: str) -> str:
 
 def _frozen_groups(model: TorchModel) -> dict[str, NDArray[Any]]:
     """Return `frozen_parameters` and `frozen_layout`, with `_2` and `_3` for further groups."""
-    arrays, frozen = {}, model.frozen_arrays()
-    for number, keys in enumerate(model.frozen_groups(), 1):
+    arrays, frozen = {}, model.tensors.frozen_arrays()
+    for number, keys in enumerate(model.tensors.frozen_groups(), 1):
         group = _with_shapes({key: values for key, values in frozen.items() if key in keys})
         suffix = f'_{number}' * (number > 1)
         arrays[f'frozen_parameters{suffix}'] = np.concatenate([*map(np.ravel, group.values())])
@@ -318,7 +320,7 @@ def _frozen_groups(model: TorchModel) -> dict[str, NDArray[Any]]:
 
 
 def _frozen_arrays(model: Model) -> dict[str, Floats]:
-    return _with_shapes(model.frozen_arrays()) if is_torch_model(model) else {}
+    return _with_shapes(model.tensors.frozen_arrays()) if is_torch_model(model) else {}
 
 
 def _with_shapes(arrays: Mapping[str, Floats]) -> dict[str, Floats]:
@@ -327,7 +329,9 @@ def _with_shapes(arrays: Mapping[str, Floats]) -> dict[str, Floats]:
 
 def _load_arrays(model: Model, arrays: Mapping[str, Floats]) -> None:
     if is_torch_model(model):
-        model.load_arrays({text.rpartition(' ')[0]: array for text, array in arrays.items()})
+        model.tensors.load_arrays(
+            {text.rpartition(' ')[0]: array for text, array in arrays.items()}
+        )
 
 
 def _locate_arrays(model: Model) -> dict[str, slice]:

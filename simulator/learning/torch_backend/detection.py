@@ -19,7 +19,7 @@ def is_torch_model(model: object) -> TypeGuard[TorchModel]:
 
 def metric_directions(model: object) -> dict[str, Direction]:
     """Return the best direction of each metric that *model* defines, by name."""
-    return model.metric_directions() if is_torch_model(model) else {}
+    return model.scorer.metric_directions() if is_torch_model(model) else {}
 
 
 def optimizer_for(model: Any, optimizer: Optimizer) -> Optimizer:
@@ -40,7 +40,7 @@ def optimizer_for(model: Any, optimizer: Optimizer) -> Optimizer:
 
 def is_torch_schedule(schedule: object) -> TypeGuard[TorchSchedule]:
     """Return whether *schedule* is a PyTorch scheduler."""
-    return _is_instance(schedule, 'optimizers.schedulers', 'TorchSchedule')
+    return _is_instance(schedule, 'state.schedulers', 'TorchSchedule')
 
 
 def _is_instance(value: object, module: str, class_name: str) -> bool:
