@@ -209,22 +209,25 @@ def _describe_run_without_data(spec: RunSpec) -> dict[str, Any]:
 
 
 def _module_path(spec: RunSpec, model: object) -> str | None:
-    """Say whether the built-in kernels or PyTorch train a user's module, and why."""
+    """Say which engine trains a user's module, and why."""
     from bosphorus.simulator.learning.torch_backend.detection import is_torch_model
 
     section = spec.scenario.learning
     if not (section and section.model.is_custom and is_torch_model(model)):
         return None
-    twin, reason, _ = model.engines.proofs
-    if twin is None:
-        return f'{model.root} trains in PyTorch, because {reason}'
     from bosphorus.simulator.learning.optimizers.optimizer import is_builtin_update
 
-    line = f'{model.root} trains with the built-in kernels, because {reason}'
+    engine, reason, eager_reason = model.engines.most_used()
+    library = (
+        'in PyTorch' if model.engines.proofs.twin is not engine else 'with the built-in kernels'
+    )
+    line = f'{model.root} trains {library}, because {reason}; its engine is `{engine.name}`'
+    if eager_reason:
+        return f'{line}, because {eager_reason}'
     if not is_builtin_update(section.optimizer().update):
-        line += '; PyTorch takes over if your optimizer makes local steps or uses the module'
+        line += '; `eager` takes over if your optimizer makes local steps or uses the module'
     if spec.scenario.training.is_custom:
-        line += '; PyTorch takes over if the algorithm passes a `step`'
+        line += '; `eager` takes over if the algorithm passes a `step`'
     return line
 
 

@@ -52,7 +52,7 @@ def engine_of(model: Model, kind: RequestKind, count: int, *, has_turn: bool = F
     inner = unwrapped(model)
     if not is_module_model(inner):
         return _LAYERS
-    engine: Engine = inner.engines.select(kind, count, has_turn=has_turn).engine
+    engine: Engine = inner.engines.for_requests(kind, count, has_turn=has_turn)
     return engine
 
 

@@ -24,8 +24,8 @@ Offsets = NDArray[np.int64]
 
 Function = TypeVar('Function', bound=Callable[..., Any])
 
-_CONSTANT_SOURCES = ('models/activations.py', 'models/normalization.py')
-"""The files of `bosphorus.simulator.learning` whose constants are compiled into kernels."""
+_CONSTANT_SOURCES = ('activations.py', 'normalization.py')
+"""The files of `models/` whose constants are compiled into kernels."""
 
 _CACHE_LINE = 64
 # Kernels allocate nothing, so they need no reference counts.

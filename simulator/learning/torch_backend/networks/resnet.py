@@ -1,7 +1,4 @@
-"""The PyTorch module behind `resnet20` and `resnet18`. Importing this file imports PyTorch.
-
-A layer `has_fixed_operations` if it keeps no state, and if no value decides what it computes.
-"""
+"""The PyTorch module behind `resnet20` and `resnet18`. Importing this file imports PyTorch."""
 
 from __future__ import annotations
 
@@ -22,8 +19,6 @@ _NORM_LAYERS = {'batch': nn.BatchNorm2d, 'group': partial(nn.GroupNorm, GROUPS)}
 class PaddedShortcut(_Module):  # type: ignore[misc]
     """The shortcut without parameters: every second pixel, between channels of zeros."""
 
-    has_fixed_operations = True
-
     def forward(self, images: Any) -> Any:
         """Halve the height and width, and double the channels."""
         added = images.shape[1] // 2
@@ -32,8 +27,6 @@ class PaddedShortcut(_Module):  # type: ignore[misc]
 
 class BasicBlock(_Module):  # type: ignore[misc]
     """Two 3x3 convolutions and a shortcut. A block that adds channels has stride 2."""
-
-    has_fixed_operations = True
 
     def __init__(self, inputs: int, outputs: int, norm: Callable[[int], Any], *, projects: bool):
         super().__init__()
@@ -59,8 +52,6 @@ class BasicBlock(_Module):  # type: ignore[misc]
 class ChannelsFirst(_Module):  # type: ignore[misc]
     """Converts gray or channels-last images to the layout of a convolution."""
 
-    has_fixed_operations = True
-
     def forward(self, images: Any) -> Any:
         """Return a batch of shape (N, C, H, W)."""
         return images[:, None] if images.ndim == 3 else images.movedim(-1, 1).contiguous()
@@ -68,8 +59,6 @@ class ChannelsFirst(_Module):  # type: ignore[misc]
 
 class GlobalMean(_Module):  # type: ignore[misc]
     """Global average pooling, whose gradient is deterministic on a GPU too."""
-
-    has_fixed_operations = True
 
     def forward(self, images: Any) -> Any:
         """Return the mean of each channel."""

@@ -6,6 +6,7 @@ import re
 import warnings
 from collections.abc import Callable, Mapping
 from contextlib import suppress
+from copy import deepcopy
 from typing import Any
 
 from bosphorus.simulator.diagnostics.errors import DataError
@@ -66,6 +67,7 @@ class Objective:
         self.digest = None if custom is None else loss_digest(custom)
         self.is_sum = False
         self._takes_raw_outputs = False
+        self._copies: dict[Any, Any] | None = None  # of the loss, by device
         if inputs.step is not None:
             self.check_value(outputs, 'step')
         elif custom is None:
@@ -83,7 +85,7 @@ class Objective:
         if self._inputs.step is not None:
             return self._torch.zeros(()) if outputs is None else outputs
         if self._custom is not None:
-            return self._custom(*self.arguments(outputs, targets))
+            return self._loss_for(targets)(*self.arguments(outputs, targets))
         functional, logits = self._torch.nn.functional, self.predictions(outputs)
         if not self._task.labels:
             errors = (logits - targets).square()
@@ -93,6 +95,19 @@ class Objective:
         if logits.shape[-1] == 1:
             return functional.binary_cross_entropy_with_logits(logits[..., 0], targets.float())
         return cross_entropy(logits, targets)
+
+    def follow_devices(self) -> None:
+        """Copy a loss that has no state to each device, because it may hold class weights."""
+        if isinstance(self._custom, self._torch.nn.Module):
+            self._copies = {}
+
+    def _loss_for(self, targets: Tensor) -> Any:
+        loss: Any = self._custom
+        if self._copies is None:
+            return loss
+        if targets.device not in self._copies:
+            self._copies[targets.device] = deepcopy(loss).to(targets.device)
+        return self._copies[targets.device]
 
     def of(
         self, module: Any, samples: Samples, upload: Callable[..., Tensor] = to_tensor

@@ -19,10 +19,11 @@ from types import FunctionType
 from typing import Any, NoReturn
 
 from bosphorus.simulator.learning.torch_backend.proofs.screening import (
-    NoTwinError,
+    NotProvenError,
     check_function,
     check_module,
     is_constant,
+    nested_code,
     require,
 )
 
@@ -63,11 +64,11 @@ class StandIn:
         return StandIn('a slice', items=lambda: selected) if type(key) is slice else selected
 
     def __setattr__(self, name: str, _: Any) -> NoReturn:
-        raise NoTwinError(f'it changes its attribute `{name}`')
+        raise NotProvenError(f'it changes its attribute `{name}`')
 
     def _reject(self, *_: Any) -> NoReturn:
         label = object.__getattribute__(self, 'label')
-        raise NoTwinError(f'it uses {label} outside a supported layer')
+        raise NotProvenError(f'it uses {label} outside a supported layer')
 
     # Python would answer these for any object, and perhaps not as the real one does.
     __bool__ = __eq__ = __hash__ = __repr__ = _reject
@@ -111,7 +112,7 @@ class Confinement:
         try:
             return self._call_module(self._module, inputs)
         except NameError as error:
-            raise NoTwinError(f'it uses `{error.name}`') from error
+            raise NotProvenError(f'it uses `{error.name}`') from error
 
     def _confine(self, name: str, value: Any) -> Any:
         """Return a stand-in for *value*, or *value* itself if it is a constant."""
@@ -123,8 +124,11 @@ class Confinement:
         if id(value) in self._handlers and not isinstance(value, type):
             return StandIn(label, call=self._handlers[id(value)])
         uses: dict[str, Callable[..., Any]] = {'unwrap': lambda: value}
-        if type(value) in (list, tuple, nn.ModuleList) or isinstance(value, nn.Sequential):
+        sequences = list, tuple, nn.ModuleList, nn.ParameterList
+        if type(value) in sequences or isinstance(value, nn.Sequential):
             uses['items'] = lambda: [self._confine(name, item) for item in value]
+        elif isinstance(value, nn.ModuleDict):
+            uses['items'] = lambda: {key: self._confine(key, value[key]) for key in value}
         if isinstance(value, nn.Module):
             require(id(value) in self._checked, f'{label} is not a registered submodule')
             uses['read'] = partial(self._read_attribute, value)
@@ -133,35 +137,55 @@ class Confinement:
 
     def _read_library(self, library: Any, name: str) -> Any:
         value = getattr(library, name)
-        is_known = id(value) in self._libraries or id(value) in self._handlers
-        require(is_known, f'it uses `{library.__name__}.{name}`')
+        require(self._is_admitted(value), f'it uses `{library.__name__}.{name}`')
         return self._confine(name, value)
+
+    def _is_admitted(self, value: Any) -> bool:
+        """Return whether the code may read *value* from a library."""
+        return id(value) in self._libraries or id(value) in self._handlers
 
     def _read_attribute(self, module: Any, name: str) -> Any:
         """Return an attribute that each copy of the module has for itself, or a method."""
         if not any(name in vars(base) for base in type(module).__mro__):
             return self._confine(name, getattr(module, name))
         method = getattr_static(module, name)
+        if name in ('keys', 'values', 'items') and method is getattr(self._nn.ModuleDict, name):
+            children = {key: self._confine(key, module[key]) for key in module}
+            return StandIn(f'`{name}`', call=lambda: [*getattr(children, name)()])
         # Other code may change a class attribute during the run, and a property runs unconfined.
         is_method = type(method) is FunctionType and name not in vars(module)
         require(is_method, f'it reads the class attribute or property `{name}`')
-        return StandIn(f'`{name}`', call=partial(self._call_method, method, module))
+        return StandIn(
+            f'`{name}`', call=partial(self._call_function, method, self._confine('self', module))
+        )
 
     def _call_module(self, module: Any, /, *arguments: Any, **options: Any) -> Any:
         if handler := self._handlers.get(id(type(module))):
             return handler(module, *arguments, **options)
         return self._read_attribute(module, 'forward')(*arguments, **options)
 
-    def _call_method(self, method: Any, module: Any, /, *arguments: Any, **options: Any) -> Any:
-        """Call a copy of a method that lacks all globals but PyTorch and `_BUILTINS`."""
-        check_function(method)
+    def _call_function(self, function: Any, /, *arguments: Any, **options: Any) -> Any:
+        """Call a copy of a function that has only the globals from `_globals_of`."""
+        check_function(function)
+        namespace = self._globals_of(function)
+        confined = FunctionType(function.__code__, namespace, argdefs=function.__defaults__)
+        confined.__kwdefaults__ = function.__kwdefaults__
+        return confined(*arguments, **options)
+
+    def _globals_of(self, function: FunctionType) -> dict[str, Any]:
+        """Return those globals of a function that are PyTorch or `_BUILTINS`."""
         namespace: dict[str, Any] = {'__builtins__': {}}
-        for name in method.__code__.co_names:
-            value = method.__globals__.get(name, method.__builtins__.get(name))
+        for name, value in self._named_by(function):
             if id(value) in self._libraries:
                 namespace[name] = self._confine(name, value)
             elif any(value is builtin for builtin in _BUILTINS):
                 namespace[name] = value
-        confined = FunctionType(method.__code__, namespace, argdefs=method.__defaults__)
-        confined.__kwdefaults__ = method.__kwdefaults__
-        return confined(self._confine('self', module), *arguments, **options)
+        return namespace
+
+    @staticmethod
+    def _named_by(function: FunctionType) -> Iterator[tuple[str, Any]]:
+        """Yield each name in a function, with its global or built-in value, or None."""
+        builtins: dict[str, Any] = function.__builtins__
+        for code in nested_code(function.__code__):
+            for name in code.co_names:
+                yield name, function.__globals__.get(name, builtins.get(name))

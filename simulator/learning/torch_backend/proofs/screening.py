@@ -10,14 +10,13 @@ from __future__ import annotations
 import dis
 import re
 import sys
-from collections.abc import Mapping
-from types import BuiltinFunctionType, FunctionType
+from collections.abc import Iterator, Mapping
+from types import BuiltinFunctionType, CodeType, FunctionType
 from typing import Any
 
 from bosphorus.simulator.host.torch_internals import MODULE_HOOKS, NEWEST_TRIED, global_hooks
 from bosphorus.simulator.learning.torch_backend.preparation.copying import (
     gradient_hooks,
-    is_stock_layer,
 )
 
 NEWEST_PYTHON = 3, 15
@@ -33,6 +32,10 @@ _INSTRUCTIONS = re.compile(
     | (POP_)?JUMP_\w+ | GET_ITER | FOR_ITER | END_FOR | POP_ITER
     | PRECALL | KW_NAMES | CALL | CALL_(KW|FUNCTION_EX|INTRINSIC_1) | RETURN_(VALUE|CONST)
     | LOAD_ASSERTION_ERROR | LOAD_COMMON_CONSTANT | RAISE_VARARGS
+    | FORMAT_\w+ | CONVERT_VALUE | BUILD_STRING  # a stand-in rejects them, but messages have them
+    # Comprehensions, generators and nested functions, whose code is checked too
+    | MAKE_(FUNCTION|CELL) | SET_FUNCTION_ATTRIBUTE | COPY_FREE_VARS | LOAD_CLOSURE
+    | (LOAD|STORE)_DEREF | RETURN_GENERATOR | YIELD_VALUE | RERAISE
     """,
     re.VERBOSE,
 )
@@ -40,7 +43,7 @@ _INSTRUCTIONS = re.compile(
 
 - `is` and `match` would tell a stand-in from a tensor. (`is None` is a jump, and cannot.)
 - `try` and `with` would catch the exception of a stand-in.
-- `import`, `global`, closures, generators and nested functions reach real objects.
+- `import` and `global` reach real objects.
 """
 
 _HARMLESS_OVERRIDES = (
@@ -53,14 +56,14 @@ _HARMLESS_OVERRIDES = (
 )
 
 
-class NoTwinError(Exception):
-    """The module must train in PyTorch. The message completes a sentence after "because"."""
+class NotProvenError(Exception):
+    """A proof has failed. The message completes a sentence after "because"."""
 
 
 def require(condition: object, reason: str) -> None:
-    """Raise a `NoTwinError` with this *reason* unless *condition* holds."""
+    """Raise a `NotProvenError` with this *reason* unless *condition* holds."""
     if not condition:
-        raise NoTwinError(reason)
+        raise NotProvenError(reason)
 
 
 def check_environment() -> None:
@@ -121,25 +124,28 @@ def _user_methods(module_class: type) -> list[str]:
 
 def check_function(function: FunctionType) -> None:
     """Require that a function reaches objects only through its arguments and its globals."""
-    code = function.__code__
     name = f'`{function.__qualname__.rpartition("<locals>.")[2]}`'
     require(not function.__closure__, f'{name} uses `super()`, a decorator or a closure')
     defaults = function.__defaults__, *(function.__kwdefaults__ or {}).values()
     require(is_constant(defaults), f'{name} has a default argument that is not a constant')
-    for instruction in dis.get_instructions(code):
-        line = (instruction.positions and instruction.positions.lineno) or code.co_firstlineno
-        is_allowed = _INSTRUCTIONS.fullmatch(instruction.opname)
-        require(is_allowed, f'{name} has a statement in line {line} that cannot be analyzed')
-    for used in code.co_names:
-        # Special attributes lead from a constant to any object, and `str.format` can read them.
-        is_special = used.startswith('__') or used in ('format', 'format_map')
-        require(not is_special, f'{name} uses `{used}`')
+    for code in nested_code(function.__code__):
+        for instruction in dis.get_instructions(code):
+            line = (instruction.positions and instruction.positions.lineno) or code.co_firstlineno
+            is_allowed = _INSTRUCTIONS.fullmatch(instruction.opname)
+            require(is_allowed, f'{name} has a statement in line {line} that cannot be analyzed')
+        for used in code.co_names:
+            # Special attributes lead from a constant to any object, and `str.format` can read them.
+            # A generator's frame leads to the frames of its callers.
+            is_special = used.startswith(('__', 'gi_')) or used in ('format', 'format_map')
+            require(not is_special, f'{name} uses `{used}`')
 
 
-def is_library_layer(layer: Any) -> bool:
-    """Return whether a layer, apart from its children, runs only PyTorch's code or our own."""
-    is_ours = vars(type(layer)).get('has_fixed_operations', False)  # a subclass must not inherit it
-    return is_ours or is_stock_layer(layer)
+def nested_code(code: CodeType) -> Iterator[CodeType]:
+    """Yield *code*, and that of the comprehensions and functions inside it."""
+    yield code
+    for constant in code.co_consts:
+        if type(constant) is CodeType:
+            yield from nested_code(constant)
 
 
 def is_default_loss(loss: Any, allowed: Mapping[type, Any]) -> bool:

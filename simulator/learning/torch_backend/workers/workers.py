@@ -135,6 +135,8 @@ class Workers:
         behavior, device, target = self.behavior, self.device, self._target
         inputs, module = template.inputs, template.module
         self.objective = template.objective()
+        if self.is_proven:  # nothing will repeat an operation that mixes devices
+            self.objective.follow_devices()
         self._loop = TrainingLoop(device, inputs, self.objective, behavior, target.optional)
         mixes_devices = not (inputs.data.is_builtin or self.is_proven)
         self.copies = Copies(self._new_copy, target, mixes_devices=mixes_devices)

@@ -1,4 +1,4 @@
-"""A GPU does not watch a module with fixed operations. These tests need `--device=standin`."""
+"""A module with fixed operations is not watched, and has the results of one that is."""
 
 import warnings
 from copy import deepcopy
@@ -11,7 +11,7 @@ from bosphorus.simulator.learning.torch_backend.engines import selection
 from tests.simulator.resume.conftest import assert_same_results, digits
 
 torch = pytest.importorskip('torch', reason='for `make test-torch`')
-pytestmark = [pytest.mark.torch, pytest.mark.usefixtures('gpu')]
+pytestmark = pytest.mark.torch
 nn, functional = torch.nn, torch.nn.functional
 
 
@@ -99,20 +99,20 @@ def hooked():
 @pytest.fixture
 def run(tmp_path_factory, monkeypatch):
     """Return the folder of a run, and whether its module was proven to have fixed operations."""
-    prove = selection.has_fixed_operations
+    prove = selection.find_obstacle
 
     def run(module, training='fedavg', *, may_prove=True, **learning):
         proofs = []
 
         def recorded(*arguments):
-            proofs.append(may_prove and prove(*arguments))
+            proofs.append(prove(*arguments) if may_prove else 'the test requires it')
             return proofs[-1]
 
         content = digits(training, 3, learning={'model': deepcopy(module), **learning})
         with monkeypatch.context() as patch, warnings.catch_warnings(action='ignore'):
-            patch.setattr(selection, 'has_fixed_operations', recorded)
+            patch.setattr(selection, 'find_obstacle', recorded)
             out = tmp_path_factory.mktemp('runs')
-            return bosphorus.run(content, out=out, progress=False).folders[0], any(proofs)
+            return bosphorus.run(content, out=out, progress=False).folders[0], '' in proofs
 
     return run
 

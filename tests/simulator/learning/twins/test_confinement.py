@@ -11,7 +11,7 @@ import pytest
 
 from bosphorus.simulator.learning.torch_backend.proofs import screening
 from bosphorus.simulator.learning.torch_backend.proofs.confinement import Confinement, StandIn
-from bosphorus.simulator.learning.torch_backend.proofs.screening import NoTwinError
+from bosphorus.simulator.learning.torch_backend.proofs.screening import NotProvenError
 
 MOCK_LAYERS = """
 class Module:
@@ -21,6 +21,8 @@ class Module:
     def parameters(self): return []
 
 class ModuleList(Module): ...
+class ParameterList(Module): ...
+class ModuleDict(Module): ...
 class Sequential(Module): ...
 class Linear(Module): ...
 """
@@ -54,6 +56,8 @@ CHAINS = {
     'range': 'for k in range(len(self.layers)): x = self.block(x, k, activate=k < self.depth - 1)',
     'enumerate': 'for k, f in enumerate(self.layers):\n x = f(x)\n if not k: x = torch.relu(x)',
     'while': 'k = 0\nwhile k != self.depth:\n x = self.block(x, k, activate=k == 0)\n k += 1',
+    'comprehension': 'x = self.block(x)\n[x] = [layer(x) for layer in self.layers[1:]]',
+    'generator': 'x = self.block(x)\n[x] = (layer(x) for layer in self.layers[1:])',
     'unpacking': 'first, *rest = self.layers\nx = rest[0](*[torch.relu(first(x))])',
     'conditions': (
         "assert self.depth > 0, ''\n"
@@ -70,7 +74,9 @@ ESCAPES = {
     'import': 'import random',
     'global': 'global SCALE\nSCALE = 2',
     'read global': 'SCALE[0]',
-    'lambda': '(lambda: 0)()',
+    'global in a lambda': '(lambda: SCALE)()',
+    'try in a function': 'def f():\n try: x.sum()\n except Exception: pass',
+    'frame': '(k for k in range(2)).gi_frame',
     'generator': 'any(k for k in range(2))',
     'list of generator': 'list(k for k in range(2))',
     'builtin': 'tuple([x])',
@@ -121,7 +127,7 @@ def test_a_plain_chain_passes(torch, body):
 
 @pytest.mark.parametrize('body', ESCAPES.values(), ids=ESCAPES)
 def test_code_that_could_leave_the_confinement_is_rejected(torch, body):
-    with pytest.raises(NoTwinError):
+    with pytest.raises(NotProvenError):
         operations_of(torch, body)
 
 
@@ -131,5 +137,5 @@ def test_the_checked_versions_of_python_pass_the_gate(monkeypatch):
         monkeypatch.setattr(sys, 'version_info', (3, minor, 0))
         screening.check_environment()
     monkeypatch.setattr(sys, 'version_info', (3, 16, 0))
-    with pytest.raises(NoTwinError, match='version of Python'):
+    with pytest.raises(NotProvenError, match='version of Python'):
         screening.check_environment()

@@ -28,7 +28,7 @@ from bosphorus.simulator.learning.torch_backend.preparation.inputs import InputF
 from bosphorus.simulator.learning.torch_backend.preparation.inspection import Behavior
 from bosphorus.simulator.learning.torch_backend.preparation.template import Template
 from bosphorus.simulator.learning.torch_backend.proofs.screening import (
-    NoTwinError,
+    NotProvenError,
     check_environment,
     is_default_loss,
     require,
@@ -57,7 +57,7 @@ def find_twin(template: Template, behavior: Behavior, device: Device) -> tuple[T
         with template.scratch() as module:
             twin = _build_twin(module, template, behavior)
             _compare_gradients(twin, module, template.inputs)
-    except NoTwinError as error:
+    except NotProvenError as error:
         return None, str(error)
     except Exception:  # noqa: BLE001 - code that gets stand-ins can fail in any way
         return None, 'its `forward` does more than call supported layers'
