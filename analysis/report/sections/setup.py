@@ -13,7 +13,7 @@ from bosphorus.analysis.wording.text import count, format_range, join_items
 from bosphorus.simulator.results.assumed import describe_assumed
 
 _MAX_NAMES: Final = 3
-_MAX_COLUMNS: Final = 30  # about three lines above the title
+_MAX_COLUMNS: Final = 20  # about two lines above the title
 _DESCRIPTIONS: Final = {'digits': '8×8 digits'}  # otherwise it would be taken for MNIST
 
 
@@ -51,11 +51,13 @@ def _component(choice: Any) -> str:
 
 def _input_columns(runs: Sequence[Run]) -> str:
     """List the columns of a table that any of the models learns from."""
-    names = [*dict.fromkeys(name for run in runs for name in run.manifest.get('input_columns', ()))]
+    lists = dict.fromkeys(tuple(run.manifest.get('input_columns', ())) for run in runs)
+    names = [*dict.fromkeys(name for columns in lists for name in columns)]
     if len(names) > _MAX_COLUMNS:
         others = f'{len(names) - _MAX_COLUMNS + 1:,} others that bosphorus check lists'
         names[_MAX_COLUMNS - 1 :] = [others]
-    return f'input columns: {join_items(names)}' if names else ''
+    scope = ' of any variant' * (len(lists) > 1)
+    return f'input columns{scope}: {join_items(names)}' if names else ''
 
 
 def _default_graph(run: Run) -> str:

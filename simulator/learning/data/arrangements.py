@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import sys
-from collections.abc import Mapping
+from collections.abc import Mapping, Sequence
 from typing import Any
 
 import numpy as np
@@ -34,7 +34,13 @@ def is_user_data(value: Any) -> bool:
     if isinstance(value, list) or _contains_datasets(value):
         return True
     parts = value if isinstance(value, tuple) and not isinstance(value, Dataset) else ()
-    return any(map(_lists_clients_or_samples, parts))
+    has_targets = len(parts) > 1 and _is_targets(parts[1])  # then tuples are rows of the inputs
+    return not has_targets and any(map(_lists_clients_or_samples, parts))
+
+
+def _is_targets(value: Any) -> bool:
+    is_list = isinstance(value, list) and bool(value) and np.isscalar(value[0])
+    return is_list or hasattr(value, 'ndim')
 
 
 def _lists_clients_or_samples(value: Any) -> bool:
@@ -63,6 +69,9 @@ def list_datasets(value: Any) -> tuple[list[Any], list[Any], bool]:
         _check_map_style(item)
     if not trains or len(tests) not in (0, 1, len(trains)):
         raise DataError(f'{_FORMS} Found {len(trains)} training and {len(tests)} test sets.')
+    for client, item in enumerate(trains):
+        if isinstance(item, ArrayPairs):
+            item.check(client)
     return trains, tests, _is_client_list(train)
 
 
@@ -77,6 +86,27 @@ class ArrayPairs:
 
     def __getitem__(self, row: int) -> tuple[Any, Any]:
         return self._parts[0][row], self._parts[1][row]
+
+    @property
+    def shapes(self) -> list[tuple[int, ...]]:
+        """The shapes of the inputs and of the targets."""
+        return [tuple(part.shape) for part in self._parts]
+
+    def check(self, client: int) -> None:
+        """Raise a `DataError` unless the arrays are numeric. Only a single pair is converted."""
+        for role, part in zip(('inputs', 'targets'), self._parts, strict=True):
+            if not is_tensor(part) and part.dtype.kind not in 'biuf':
+                raise DataError(
+                    f"Expected client {client}'s {role} to be numbers, found the type "
+                    f'{part.dtype}. Convert features to floats, and classes to 0, 1, ..., with the '
+                    'same numbers for all clients.'
+                )
+
+
+def may_be_samples(datasets: Sequence[Any]) -> bool:
+    """Return whether the pairs of arrays in a list could as well be single samples."""
+    shapes = [item.shapes if isinstance(item, ArrayPairs) else None for item in datasets]
+    return shapes[0] is not None and shapes.count(shapes[0]) == len(shapes)
 
 
 def _is_array_pair(value: Any) -> bool:

@@ -17,8 +17,12 @@ from numpy.typing import NDArray
 from bosphorus.simulator.diagnostics.errors import DataError
 from bosphorus.simulator.host.torch_internals import tree_leaves, tree_map
 from bosphorus.simulator.learning.data.dataset import Dataset, Samples
-from bosphorus.simulator.learning.data.library_types import is_graph, is_huggingface_dataset
-from bosphorus.simulator.learning.data.sample_forms import PairForm
+from bosphorus.simulator.learning.data.library_types import (
+    is_graph,
+    is_huggingface_dataset,
+    wrapped_datasets,
+)
+from bosphorus.simulator.learning.data.sample_forms import PairForm, holds_only_numbers
 from bosphorus.simulator.learning.task import NONE, Task
 from bosphorus.simulator.learning.torch_backend.basics.device import Tensor
 from bosphorus.simulator.learning.torch_backend.lightning.trainer import trainer_of
@@ -135,6 +139,15 @@ class InputFormat:
     def has_scalars(self) -> bool:
         """Whether the module gets one number per sample. They are stored with the shape (1,)."""
         return bool(self.forms and not self.forms.inputs.shape and not self.data.is_builtin)
+
+    def has_lists(self) -> bool:
+        """Return whether a sample holds a list of numbers."""
+        dataset = self.data.dataset
+        if dataset is None or dataset.raw is None:
+            return bool(self.forms and self.forms.has_lists)
+        [sample] = dataset.raw.read(*(part[:1] for part in dataset.train))
+        parts = sample.values() if isinstance(sample, Mapping) else [sample]
+        return any(isinstance(part, list) and holds_only_numbers(part) for part in parts)
 
     def convert(self, samples: NDArray[Any]) -> NDArray[Any]:
         """Convert samples with any number of leading axes. The result may be a view."""
@@ -326,7 +339,7 @@ def candidate_formats(task: Task, step: Step | None = None) -> list[InputFormat]
         return [InputFormat(task, layout, data=data) for layout in layouts]
     largest = max(2, data.batch_size)
     raw = None if data.dataset is None else data.dataset.raw
-    has_columns = raw is not None and all(map(is_huggingface_dataset, raw.source.datasets))
+    has_columns = raw is not None and all(map(_has_columns, raw.source.datasets))
     base = InputFormat(task, data=data, is_real=True)
     return [
         replace(base, channels_first=layout, step=variant, size=size, stacks_lists=stacks_lists)
@@ -335,6 +348,12 @@ def candidate_formats(task: Task, step: Step | None = None) -> list[InputFormat]
         for layout in layouts
         for stacks_lists in ([False, True] if has_columns and not step.collate else [False])
     ]
+
+
+def _has_columns(dataset: Any) -> bool:
+    """Return whether all samples of *dataset* come from Hugging Face datasets."""
+    parts = wrapped_datasets(dataset)
+    return all(map(_has_columns, parts)) if parts else is_huggingface_dataset(dataset)
 
 
 def convert_targets(targets: NDArray[Any]) -> NDArray[Any]:

@@ -44,6 +44,8 @@ from bosphorus.simulator.learning.torch_backend.state.side_effects import (
 )
 from bosphorus.simulator.learning.torch_backend.state.user_state import Snapshot
 
+_FIXED_SEEDS = 5
+
 
 class Behavior(NamedTuple):
     """The structure and costs of a module, and its side effects in training.
@@ -144,7 +146,9 @@ def _inspect(template: Template, objective: Objective) -> Behavior:
             measured = gradient_flops_per_sample(module, measure.sample, _output_sum, measure.run)
             passes = min(measured / measure.samples / flops, passes)
         # Most modules cost the same for every sample and nothing else, and need no further pass.
-        fixed = FixedFlops() if is_proportional else _fixed_flops(module, inputs)
+        fixed = (
+            FixedFlops() if is_proportional else _fixed_flops(module, inputs, is_random=is_random)
+        )
         with FlopCounter(rounds_up=False) as counter:
             loss = objective.of(module, samples)
         outside = _outside_parameters(module, loss, snapshot)
@@ -172,16 +176,28 @@ def _inspect(template: Template, objective: Objective) -> Behavior:
         )
 
 
-def _fixed_flops(module: Any, inputs: InputFormat) -> FixedFlops:
+def _fixed_flops(module: Any, inputs: InputFormat, *, is_random: bool) -> FixedFlops:
+    """Measure the fixed work. If samples have random sizes, chance alone can look like some."""
     samples = inputs.trial()
-    doubled = Samples(*(np.concatenate([part, part]) for part in samples))
     rounds_up = not parameters_of(module, trainable=False)
+
+    def measure(seed: int, count: int) -> FixedFlops:
+        def run(module: Any, batch: Samples) -> Any:
+            with seeded(seed):
+                return inputs.run(module, batch)
+
+        once = Samples(*(part[:count] for part in samples))
+        twice = Samples(*(np.concatenate([part, part]) for part in once))
+        return fixed_flops(module, (once, twice), _output_sum, run, rounds_up=rounds_up)
+
     try:
-        return fixed_flops(module, (samples, doubled), _output_sum, inputs.run, rounds_up=rounds_up)
+        counts = [measure(0, size := inputs.size)]
     except Exception:  # noqa: BLE001 - the user's code may limit the size of a batch
-        half = Samples(*(part[: inputs.size // 2] for part in samples))
-        doubled = Samples(*(np.concatenate([part, part]) for part in half))
-        return fixed_flops(module, (half, doubled), _output_sum, inputs.run, rounds_up=rounds_up)
+        counts = [measure(0, size := inputs.size // 2)]
+    if is_random and counts[0].forward:
+        counts += [measure(seed, size) for seed in range(1, _FIXED_SEEDS)]
+    # Chance gives differences around 0, which are rarely all larger than their spread.
+    return min(counts) if 2 * min(counts).forward > max(counts).forward else FixedFlops()
 
 
 def _has_varying_length(inputs: InputFormat) -> bool:

@@ -143,7 +143,19 @@ class Objective:
     def _check_loss(self, outputs: Any, targets: Tensor) -> None:
         with warnings.catch_warnings(record=True) as caught:
             warnings.filterwarnings('always', 'Using a target size', UserWarning)
-            loss = self(outputs, targets)
+            try:
+                loss = self(outputs, targets)
+            except Exception as error:  # the user's code can raise anything
+                given = self.arguments(outputs, targets)[1]
+                if (given.shape, given.dtype) != (
+                    targets.shape,
+                    targets.dtype,
+                ) and self._task.labels:
+                    error.add_note(
+                        f'The loss gets the labels as from a `DataLoader`: {given.dtype} of shape '
+                        f'{tuple(given.shape)}. For class indices, use `labels.flatten().long()`.'
+                    )
+                raise
         for warning in caught:
             if _pairs_different_samples(str(warning.message)):
                 raise DataError(f'torch: The loss does not fit the outputs. {warning.message}')

@@ -383,7 +383,7 @@ def _first_failure(module: Any, failures: list[tuple[InputFormat, Any, Exception
             'The inputs are scalars, so a batch has the shape (N,), as from a `DataLoader`. For '
             '(N, 1), return each input with the shape (1,).'
         )
-    elif inputs.step and inputs.forms and inputs.forms.has_lists and not inputs.step.collate:
+    elif inputs.step and not inputs.step.collate and inputs.has_lists():
         first.add_note(
             'A list of numbers in a sample becomes a list with one tensor per position, as in a '
             '`DataLoader`. For one tensor, return a tensor from `__getitem__`.'

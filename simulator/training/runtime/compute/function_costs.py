@@ -100,6 +100,11 @@ class FunctionCosts:
     def charged(self, counted: float) -> float:
         """Scale counted FLOPs by the ratio that makes the standard step's count exact."""
         per_sample = self.standard_step.per_sample
+        if fixed := self._model.fixed_flops.gradient:  # it may be almost the whole step
+            size = self._model.workers.inputs.data.batch_size
+            return (
+                counted * (self._charged_per_sample * size + fixed) / self.standard_step.flops(size)
+            )
         return counted * self._charged_per_sample / per_sample if per_sample > 0 else counted
 
     @property

@@ -168,6 +168,22 @@ def test_a_list_of_samples_or_arrays_gets_the_line_to_write(tmp_path, value):
         run(tmp_path, value)
 
 
+@pytest.mark.parametrize('learning', [{}, {'partition': 'iid'}])
+def test_samples_that_look_like_clients_are_not_pooled(tmp_path, learning):
+    with pytest.raises(ScenarioError, match=r'100 pairs .* 4 workers.*ConcatDataset'):
+        run(tmp_path, [(row, row[::-1]) for row in INPUTS], learning=learning)
+
+
+def test_the_rows_of_the_inputs_may_be_tuples(tmp_path):
+    rows = [*map(tuple, INPUTS.tolist())]
+    assert loss(tmp_path, (rows, LABELS.tolist())) == loss(tmp_path, (INPUTS, LABELS))
+
+
+def test_clients_with_named_classes_are_told_to_number_them(tmp_path):
+    with pytest.raises(ScenarioError, match="client 0's targets to be numbers"):
+        run(tmp_path, [(INPUTS, LABELS.astype(str))] * 4)
+
+
 def test_a_list_must_have_one_dataset_per_worker(tmp_path):
     with pytest.raises(ScenarioError, match=r'2 clients .* but 4 workers .* tuple is \(train'):
         run(tmp_path, [TRAIN, TEST])

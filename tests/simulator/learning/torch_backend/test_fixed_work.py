@@ -1,5 +1,7 @@
 """Work that does not grow with the batch takes the time of its FLOPs, counted by hand."""
 
+import random
+
 import pytest
 
 import bosphorus
@@ -90,3 +92,44 @@ def test_samples_of_different_sizes_are_not_fixed_work(seconds):
     )
     small, large = (seconds(model, data.ConcatDataset([sets]), batch_size=n) for n in (8, 16))
     assert large == pytest.approx(2 * small, rel=0.01)
+
+
+class RandomSets:
+    def __init__(self, sizes):
+        self.sizes = sizes
+
+    def __len__(self):
+        return 40
+
+    def __getitem__(self, _):
+        return {'points': torch.ones(random.choice(self.sizes), FEATURES)}
+
+
+@pytest.mark.parametrize('sizes', [range(5, 63), range(1, 20), range(30, 40), range(2, 99)])
+def test_samples_of_random_sizes_are_not_fixed_work(seconds, tmp_path, sizes):
+    model = bosphorus.Trainable(
+        nn.Linear(FEATURES, CLASSES),
+        step=lambda net, batch: net(batch).square().mean(),
+        collate=lambda samples: torch.cat([sample['points'] for sample in samples]),
+    )
+    seconds(model, RandomSets(sizes))
+    assert 'fixed_flops' not in next(tmp_path.rglob('manifest.json')).read_text()
+
+
+def test_an_algorithms_call_on_a_whole_graph_takes_the_time_of_its_flops(seconds):
+    def step(net, batch):
+        nodes = ADJACENCY @ net(TABLE)
+        return functional.cross_entropy(nodes[batch['node']] @ nodes[:CLASSES].T, batch['label'])
+
+    def embed(net, _):
+        return (ADJACENCY @ net(TABLE)).sum()
+
+    @bosphorus.plugin.algorithm
+    def calling(node):
+        for _ in node.rounds():
+            yield node.call(embed, node.model)
+            node.apply((yield node.gradient(node.model)))
+
+    model = bosphorus.Trainable(nn.Linear(FEATURES, CLASSES), step=step)
+    expected = (1 + 3) * (LAYER + MIXING) / SPEED
+    assert seconds(model, LABELED, calling) == pytest.approx(expected, rel=0.03)

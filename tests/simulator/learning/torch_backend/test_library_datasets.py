@@ -48,11 +48,12 @@ def to_tensors(rows):
     [
         (lambda rows: rows, row_step),
         (lambda rows: rows, transposed_step),
+        (lambda rows: torch.utils.data.Subset(rows, range(len(rows))), row_step),
         (lambda rows: rows.with_format('torch'), row_step),
         (lambda rows: rows.with_format('numpy'), row_step),
         (lambda rows: rows.with_transform(to_tensors), row_step),
     ],
-    ids=['plain', 'transposed', 'torch', 'numpy', 'transform'],
+    ids=['plain', 'transposed', 'subset', 'torch', 'numpy', 'transform'],
 )
 def test_a_huggingface_dataset_trains_like_a_plain_loop(run, prepare, step):
     module, samples = nn.Linear(4, 3), points()

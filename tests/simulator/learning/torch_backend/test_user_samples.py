@@ -92,6 +92,12 @@ def test_an_algorithms_step_gets_the_vector_that_the_module_takes(run):
     [
         ((0.5, 1), nn.Linear(1, 2), r'shape \(N,\)'),
         (([torch.ones(4), torch.ones(4)], 1), nn.Linear(4, 2), 'list of 2 items.*step='),
+        ((torch.ones(2), True), (nn.Linear(2, 2), nn.CrossEntropyLoss()), r'flatten\(\).long'),
+        (
+            {'x': [0.5, 0.5], 'label': 1},
+            Trainable(nn.Linear(2, 2), step=label_step),
+            'per position',
+        ),
         (([2**24 + 1, 0.5], 1), nn.Linear(2, 2), 'float32 would round'),
         (
             ([0.5, 0.5], 1),

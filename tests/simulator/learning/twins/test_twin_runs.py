@@ -297,10 +297,10 @@ def test_check_names_the_path_of_each_module_without_a_warning(tmp_path):
     (tmp_path / 'study.yaml').write_text(yaml.safe_dump(content, sort_keys=False))
     arguments = [str(tmp_path / 'study.yaml'), '--plugin', str(tmp_path / 'net.py')]
     output = CliRunner().invoke(check, arguments, catch_exceptions=False).output
+    reason = 'it is a chain of supported layers'
     few = 'its engine is `eager`, because fewer than 5 workers compute together'
     assert output.splitlines()[-3:] == [
-        'plain: Net trains with the built-in kernels, because it is a chain of supported layers; '
-        + 'its engine is `twin`',
+        f'plain: Net trains with the built-in kernels, because {reason}; its engine is `twin`',
         'odd: Net trains in PyTorch, because it uses `torch.sin`; ' + few,
         'off: Net trains in PyTorch, because `learning.backend` is `torch`; ' + few,
     ]
