@@ -30,17 +30,13 @@ from bosphorus.simulator.learning.torch_backend.state.joint import (
     parameter_ids,
 )
 from bosphorus.simulator.learning.torch_backend.state.object_state import ObjectState, Saved
+from bosphorus.simulator.learning.torch_backend.state.pickled_values import describe_layout
 from bosphorus.simulator.learning.torch_backend.state.placement import computing_on
 from bosphorus.simulator.learning.torch_backend.state.replica import Replica
 from bosphorus.simulator.learning.torch_backend.state.schedulers import (
     AppliedFactors,
     Configuration,
 )
-from bosphorus.simulator.learning.torch_backend.placement import computing_on
-from bosphorus.simulator.learning.torch_backend.rounds import IN_OPTIMIZER, in_round
-from bosphorus.simulator.learning.torch_backend.state.object_state import ObjectState, Saved
-from bosphorus.simulator.learning.torch_backend.state.pickled_values import describe_layout
-from bosphorus.simulator.learning.torch_backend.state.replica import Replica
 from bosphorus.simulator.learning.torch_backend.state.unstorable import require_storable
 
 Make = Callable[[Any], Any]
