@@ -57,13 +57,6 @@ def load_and_partition(
             f'`{section.partition.name}` would mix. Set `partition: {{column: {{name: client, '
             'in_order: true}}`, or return one `ConcatDataset`.'
         )
-    if data.required_workers not in (0, workers - len(borrowers)):
-        raise DataError(
-            f'A list has one entry per client, but there are {data.required_workers:,} pairs of '
-            f'arrays for {workers - len(borrowers):,} workers. If they are samples, wrap them in a '
-            '`Dataset`, as in `torch.utils.data.ConcatDataset([samples])`. If they are clients, '
-            'use one worker per pair, or pass each as a `TensorDataset`.'
-        )
     data, shards = deal(
         data,
         section.partition,

@@ -23,7 +23,7 @@ _FORMS = (
     'Expected a dataset, a tuple (train, test), or a list with one dataset per client as `train`, '
     'as both `train` and `test`, or alone.'
 )
-_ADVICE = (
+SAMPLES_ADVICE = (
     'Wrap a list of samples in a `Dataset`, as in `torch.utils.data.ConcatDataset([samples])`. '
     'Pass arrays as a tuple `(inputs, targets)`, with one target per input.'
 )
@@ -197,7 +197,7 @@ def _check_map_style(item: Any) -> None:
             'Load it without `streaming=True`.'
         )
     if not _contains_datasets(item, depth=0) or _has_splits(item):
-        raise DataError(f'{_FORMS} Found an item of type {name}. {_ADVICE}')
+        raise DataError(f'{_FORMS} Found an item of type {name}. {SAMPLES_ADVICE}')
     data = sys.modules.get('torch.utils.data')
     if not _is_map_style(item) or (data and isinstance(item, data.IterableDataset)):
         raise DataError(

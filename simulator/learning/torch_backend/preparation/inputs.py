@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Callable, Iterator, Mapping
 from contextlib import ExitStack, contextmanager, nullcontext, suppress
 from contextvars import ContextVar
-from copy import copy
+from copy import copy, deepcopy
 from dataclasses import dataclass, replace
 from importlib import import_module
 from math import prod
@@ -173,15 +173,25 @@ class InputFormat:
             return upload(self.convert(samples.inputs))
         dataset, collate, forms = self.data.dataset, self.step.collate, self.forms
         if dataset is not None and dataset.raw is not None:
-            rows = dataset.raw.read(*samples)
-            rows = [*map(_with_tensors, rows)] if self.stacks_lists else rows
-            return _collated(rows, collate, upload)
+            return self._batch_of_rows(dataset.raw.read(*samples), upload)
         if collate is None and (forms is None or not forms.has_lists or self.stacks_lists):
             return self.pair(samples, upload)
         if forms is None:
             return _collated([*zip(*self.pair(samples, to_tensor), strict=True)], collate, upload)
         arrays = self.convert(samples.inputs), self.dataset_targets(samples.targets)
         return _collated(forms.samples(*arrays), collate, upload)
+
+    def repeated_batch(self, samples: Samples, times: int) -> Any:
+        """Return a batch with *times* equal copies of each sample, even if reading is random."""
+        dataset = self.data.dataset
+        if self.step is None or dataset is None or dataset.raw is None:
+            return self.batch(Samples(*(np.concatenate([part] * times) for part in samples)))
+        rows = dataset.raw.read(*samples)
+        return self._batch_of_rows([deepcopy(row) for row in rows * times], to_tensor)
+
+    def _batch_of_rows(self, rows: list[Any], upload: Callable[[NDArray[Any]], Tensor]) -> Any:
+        rows = [*map(_with_tensors, rows)] if self.stacks_lists else rows
+        return _collated(rows, self.step and self.step.collate, upload)
 
     def pair(self, samples: Samples, upload: Callable[[NDArray[Any]], Tensor]) -> Any:
         """Return what `default_collate` gives for pairs of arrays, without stacking them again."""
@@ -280,10 +290,14 @@ class InputFormat:
     def run(
         self, module: Any, samples: Samples, upload: Callable[..., Tensor] | None = None
     ) -> Any:
-        """Call `forward` on a new batch on the CPU, because a step may modify its batch."""
+        """Call `forward` on *samples*, by default on the CPU."""
+        return self.run_on(module, lambda: self.batch(samples, upload))
+
+    def run_on(self, module: Any, new_batch: Callable[[], Any]) -> Any:
+        """Call `forward` until it skips no step, on new batches, since a step may modify one."""
         for offset in range(SKIPPED_TRIALS):
             with in_round(current_round() + offset):
-                if (outputs := self.forward(module, self.batch(samples, upload))) is not None:
+                if (outputs := self.forward(module, new_batch())) is not None:
                     return outputs
         return None
 

@@ -7,8 +7,6 @@ from contextlib import suppress
 from functools import partial
 from typing import Any, NamedTuple
 
-import numpy as np
-
 from bosphorus.simulator.host.seeding import generator_states, seeded
 from bosphorus.simulator.host.torch_internals import intercept_operators, storage_id, tree_leaves
 from bosphorus.simulator.learning.data.dataset import Samples
@@ -177,18 +175,18 @@ def _inspect(template: Template, objective: Objective) -> Behavior:
 
 
 def _fixed_flops(module: Any, inputs: InputFormat, *, is_random: bool) -> FixedFlops:
-    """Measure the fixed work. If samples have random sizes, chance alone can look like some."""
+    """Measure the fixed work. If a step draws random sizes, chance alone can look like some."""
     samples = inputs.trial()
     rounds_up = not parameters_of(module, trainable=False)
 
     def measure(seed: int, count: int) -> FixedFlops:
-        def run(module: Any, batch: Samples) -> Any:
-            with seeded(seed):
-                return inputs.run(module, batch)
+        part = Samples(samples.inputs[:count], samples.targets[:count])
 
-        once = Samples(*(part[:count] for part in samples))
-        twice = Samples(*(np.concatenate([part, part]) for part in once))
-        return fixed_flops(module, (once, twice), _output_sum, run, rounds_up=rounds_up)
+        def run(module: Any, times: int) -> Any:
+            with seeded(seed):
+                return inputs.run_on(module, partial(inputs.repeated_batch, part, times))
+
+        return fixed_flops(module, _output_sum, run, rounds_up=rounds_up)
 
     try:
         counts = [measure(0, size := inputs.size)]

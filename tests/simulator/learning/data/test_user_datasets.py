@@ -171,6 +171,8 @@ def test_a_list_of_samples_or_arrays_gets_the_line_to_write(tmp_path, value):
 @pytest.mark.parametrize('learning', [{}, {'partition': 'iid'}])
 def test_samples_that_look_like_clients_are_not_pooled(tmp_path, learning):
     with pytest.raises(ScenarioError, match=r'100 pairs .* 4 workers.*ConcatDataset'):
+        run(tmp_path, [(row, row[::-1]) for row in np.tile(INPUTS, 3)], learning=learning)
+    with pytest.raises(ScenarioError, match=r'one entry per client.*ConcatDataset'):
         run(tmp_path, [(row, row[::-1]) for row in INPUTS], learning=learning)
 
 

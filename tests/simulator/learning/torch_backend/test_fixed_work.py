@@ -112,7 +112,8 @@ def test_samples_of_random_sizes_are_not_fixed_work(seconds, tmp_path, sizes):
         step=lambda net, batch: net(batch).square().mean(),
         collate=lambda samples: torch.cat([sample['points'] for sample in samples]),
     )
-    seconds(model, RandomSets(sizes))
+    with pytest.warns(bosphorus.BosphorusWarning):  # that the FLOPs of a step vary
+        seconds(model, RandomSets(sizes))
     assert 'fixed_flops' not in next(tmp_path.rglob('manifest.json')).read_text()
 
 

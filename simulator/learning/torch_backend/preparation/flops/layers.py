@@ -67,19 +67,18 @@ def gradient_flops_per_sample(
 
 def fixed_flops(
     module: Any,
-    batches: tuple[Any, Any],
     logits: Callable[[Any], Any],
-    forward: Callable[[Any, Any], Any],
+    forward: Callable[[Any, int], Any],
     *,
     rounds_up: bool,
 ) -> FixedFlops:
     """Measure the work that does not grow with the batch, such as a pass over a whole graph.
 
-    The second of the two *batches* holds the samples of the first one twice. Comparing it with a
-    batch of other samples would take the difference in their sizes for such work. See
+    `forward(module, times)` runs a batch that holds the same samples once or twice. Comparing
+    batches of other samples would take the difference in their sizes for such work. See
     `FlopCounter` for *rounds_up*.
     """
-    runs = [partial(forward, module, batch) for batch in batches]
+    runs = [partial(forward, module, times) for times in (1, 2)]
     once, twice = (_count(module, [''], run).total for run in runs)
     if 2 * once <= twice:
         return FixedFlops()
