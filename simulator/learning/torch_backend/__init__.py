@@ -10,14 +10,14 @@ The user's instance never runs. `preparation` copies it to a template, and measu
 of that. Each of the `workers` trains its own copy, on which its `optimizers` are created, and
 `lightning` calls the hooks of a `LightningModule`. After each task, the `state` of the copy is
 saved as a value, which any other copy can load: for `scoring`, after a crash, or to save memory.
-If the module is a plain chain of layers, `twins` computes its gradients instead.
+One of the `engines` computes its gradients. The faster ones rest on `proofs` about `forward`.
 
 Built-in optimizers declare an `UpdateRule`, from which their PyTorch version is built, and
 `optimizer_for` makes them skip parameters without a gradient. The state of a `torch.optim`
 optimizer is a value too, and includes the run's `Position`. A scheduler is stepped up to that
 position, because a client may have missed rounds.
 
-A worker's next task takes its saved state as an input, which keeps its tasks in order. Modules of
-stock layers need no saved state. Replicas share one optimizer step, unless the optimizer or a hook
+A worker's next task takes its saved state as an input, which keeps its tasks in order. Proven
+modules need no saved state. Replicas share one optimizer step, unless the optimizer or a hook
 can reach the module.
 """

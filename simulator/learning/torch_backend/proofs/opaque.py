@@ -109,7 +109,7 @@ class OpaquePass:
             return None
         if isinstance(value, tuple | list):
             return (list if isinstance(value, list) else tuple)(map(self.hide, value))
-        uses = {'unwrap': lambda: value, 'compute': self.compute}
+        uses: dict[str, Callable[..., Any]] = {'unwrap': lambda: value, 'compute': self.compute}
         if isinstance(value, self._torch.Tensor):
             return _Tensor('a tensor', read=partial(self._read, value), **uses)
         require(type(value) in (bool, int, float), f'it computes a `{type(value).__name__}`')
