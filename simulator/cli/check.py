@@ -216,6 +216,7 @@ def _module_path(spec: RunSpec, model: object) -> str | None:
     if not (section and section.model.is_custom and is_torch_model(model)):
         return None
     from bosphorus.simulator.learning.optimizers.optimizer import is_builtin_update
+    from bosphorus.simulator.learning.torch_backend.engines.vmap import VMAP_WORKERS, VmapEngine
 
     engine, reason, eager_reason = model.engines.most_used()
     library = (
@@ -224,6 +225,11 @@ def _module_path(spec: RunSpec, model: object) -> str | None:
     line = f'{model.root} trains {library}, because {reason}; its engine is `{engine.name}`'
     if eager_reason:
         return f'{line}, because {eager_reason}'
+    if isinstance(engine, VmapEngine):
+        line += (
+            f'; `eager` takes over if fewer than {VMAP_WORKERS} workers compute together, or if '
+            'they accumulate gradients'
+        )
     if not is_builtin_update(section.optimizer().update):
         line += '; `eager` takes over if your optimizer makes local steps or uses the module'
     if spec.scenario.training.is_custom:

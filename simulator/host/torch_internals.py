@@ -144,12 +144,17 @@ def _hide_from_compiler(function: Callable[..., Any]) -> bool:
     return True
 
 
-def written_tensors(operator: Any, arguments: Any, options: Mapping[str, Any]) -> Iterator[Tensor]:
-    """Yield the arguments that an operator writes to."""
+def written_tensors(
+    operator: Any, arguments: Any, options: Mapping[str, Any], *, statistics: bool = False
+) -> Iterator[Tensor]:
+    """Yield the arguments that an operator writes to, and optionally its running *statistics*."""
     schema = getattr(operator, '_schema', None)  # a higher-order operator has none
     for index, declared in enumerate(schema.arguments if schema else ()):
         value = arguments[index] if index < len(arguments) else options.get(declared.name)
-        if declared.alias_info and declared.alias_info.is_write and value is not None:
+        is_declared = declared.alias_info and declared.alias_info.is_write
+        # Batch normalization updates its statistics without declaring it.
+        is_statistic = statistics and declared.name in ('running_mean', 'running_var')
+        if (is_declared or is_statistic) and value is not None:
             yield from value if isinstance(value, list | tuple) else [value]
 
 

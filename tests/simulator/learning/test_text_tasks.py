@@ -200,7 +200,7 @@ def test_predictions_keep_the_order_of_rows_of_different_lengths(tmp_path):
     scenario = scenario_of(table_of(tmp_path, FIRST, LABELS), pretrained(tmp_path), name='order')
     learning = build_setup(Scenario.model_validate(scenario)).learning
     model = learning.model
-    model.eval_batch_size = 5
+    model.scorer.eval_batch_size = 5
     parameters = model.init(np.random.default_rng(0))
     labels, predicted = model.classify(parameters, learning.data.test, model.statistics)
     assert labels.tolist() == LABELS

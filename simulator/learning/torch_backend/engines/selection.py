@@ -53,8 +53,10 @@ class Selection(NamedTuple):
 
     def describe(self) -> dict[str, str]:
         """Return the entries for the `model` of a manifest."""
-        reasons = dict.fromkeys(filter(None, (self.reason, self.eager_reason)))
-        return {'engine': self.engine.name, 'engine_reason': '; '.join(reasons)}
+        reason = self.reason if isinstance(self.engine, Twin) else f'no twin, because {self.reason}'
+        if self.eager_reason:
+            reason += f'; no vmap, because {self.eager_reason}'
+        return {'engine': self.engine.name, 'engine_reason': reason}
 
 
 class Engines:

@@ -8,6 +8,7 @@ from __future__ import annotations
 
 import warnings
 from collections.abc import Iterator, Sequence
+from contextlib import AbstractContextManager, nullcontext
 from functools import cached_property, partial
 from itertools import chain
 from typing import Any
@@ -33,6 +34,7 @@ from bosphorus.simulator.learning.optimizers.optimizer import needs_module
 from bosphorus.simulator.learning.torch_backend.basics.device import Tensor
 from bosphorus.simulator.learning.torch_backend.basics.tensors import flatten, parameters_of
 from bosphorus.simulator.learning.torch_backend.engines.eager import EagerEngine
+from bosphorus.simulator.learning.torch_backend.preparation.copying import watching_tensors
 from bosphorus.simulator.learning.torch_backend.preparation.inputs import (
     InputFormat,
     convert_targets,
@@ -119,14 +121,24 @@ class VmapEngine:
         parameters = np.stack([flatten(parameters_of(workers.module, trainable=True))] * 2)
         with seeded(0):
             inputs, targets = (np.stack([array] * 2) for array in workers.inputs.trial())
+        used: list[Tensor] = []
+        watching = watching_tensors(lambda _, tensors: used.extend(tensors))
         try:
-            self._vectorized(parameters, inputs, targets)
+            self._vectorized(parameters, inputs, targets, watching)
         except Exception:  # noqa: BLE001 - such as control flow that depends on the data
             return 'vmap fails on one of its operations'
+        # `functional_call` replaces only the registered attributes.
+        parameter = workers.device.torch.nn.Parameter
+        if any(isinstance(tensor, parameter) and tensor.requires_grad for tensor in used):
+            return 'vmap cannot replace a parameter that it reaches through a plain list'
         return ''
 
     def _vectorized(
-        self, parameters: Floats, inputs: NDArray[Any], targets: NDArray[Any]
+        self,
+        parameters: Floats,
+        inputs: NDArray[Any],
+        targets: NDArray[Any],
+        around: AbstractContextManager[None] | None = None,
     ) -> Gradients:
         workers, device = self._workers, self._workers.device
         form, objective = workers.inputs, workers.objective
@@ -139,7 +151,7 @@ class VmapEngine:
         def compute() -> tuple[Tensor, Tensor]:
             with workers.copies.borrow(None) as copy, in_round(IN_SHARED_CALL):
                 stacks = map(device.tensor, arrays)
-                return _vectorized_gradients(copy.module, form, objective, *stacks)
+                return _vectorized_gradients(copy.module, form, objective, around, *stacks)
 
         losses, gradients = workers.gpu_tasks.run('training', compute)
         statistics = np.empty((len(parameters), 0), np.float32)
@@ -150,6 +162,7 @@ def _vectorized_gradients(
     module: Any,
     form: InputFormat,
     objective: Objective,
+    around: AbstractContextManager[None] | None,
     parameters: Tensor,
     inputs: Tensor,
     targets: Tensor,
@@ -170,7 +183,7 @@ def _vectorized_gradients(
 
         return objective(form.forward(call, batch), expected)
 
-    with warnings.catch_warnings():
+    with warnings.catch_warnings(), around or nullcontext():
         # vmap loops over the workers for a few operators, and warns about each one.
         warnings.filterwarnings('ignore', 'There is a performance drop', UserWarning)
         compute = torch.func.vmap(torch.func.grad_and_value(batch_loss))

@@ -117,7 +117,8 @@ class _TensorConfinement(Confinement):
             isinstance: _is_instance,
         }
         for part in module.modules():
-            require(not any(map(torch.is_tensor, vars(part).values())), 'a tensor stays on the CPU')
+            has_tensor = any(map(torch.is_tensor, vars(part).values()))
+            require(not has_tensor, 'it holds a tensor that is neither a parameter nor a buffer')
             # A container's own `forward` leads to the user's layers inside it.
             if is_stock_layer(part) and type(part) is not torch.nn.Sequential:
                 original_function(type(part), 'forward')
@@ -170,4 +171,8 @@ def _is_instance(value: Any, kinds: Any) -> bool:
     def real(item: Any) -> Any:
         return unwrap(item) if issubclass(type(item), StandIn) else item
 
-    return isinstance(real(value), tuple(map(real, kinds)) if type(kinds) is tuple else real(kinds))
+    kinds = tuple(map(real, kinds if type(kinds) is tuple else [kinds]))
+    # A shape, or the result of `max`, has become a plain tuple.
+    is_subclass = any(kind is not tuple and issubclass(kind, tuple) for kind in kinds)
+    require(not is_subclass, 'it tests for a kind of tuple')
+    return isinstance(real(value), kinds)

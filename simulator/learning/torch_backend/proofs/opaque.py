@@ -96,8 +96,7 @@ class OpaquePass:
         import torch
 
         self._torch = torch
-        self._buffers = {*map(storage_id, module.buffers())}
-        self._protected = {*map(storage_id, [inputs, *module.parameters()]), *self._buffers}
+        self._protected = {*map(storage_id, [inputs, *module.parameters(), *module.buffers()])}
         self._results: list[Any] = []  # so that no later tensor gets a protected address
         self._device = StandIn('a device', unwrap=lambda: inputs.device)
         self._has_fixed_ranks = True
@@ -180,9 +179,6 @@ class OpaquePass:
         arguments = self.reveal(arguments)
         options = {key: self.reveal(value) for key, value in options.items()}
         used = self._storages((arguments, options))
-        # These write to their statistics without declaring it.
-        is_undeclared = name in ('batch_norm', 'instance_norm') and used & self._buffers
-        require(not is_undeclared, f'it passes a buffer to `{name}`')
         self._has_fixed_ranks &= name.removesuffix('_') != 'squeeze'  # a batch may have one sample
         operators: list[Any] = []
 
@@ -212,7 +208,7 @@ class OpaquePass:
         else:
             reason = 'a shape or a number in Python depends on the values of a tensor'
             require(by_values.isdisjoint(operator.tags), reason)
-        written = self._storages([*written_tensors(operator, arguments, options)])
+        written = self._storages([*written_tensors(operator, arguments, options, statistics=True)])
         reason = 'it changes its input, a parameter or a buffer in place'
         require(written.isdisjoint(self._protected - writable), reason)
 

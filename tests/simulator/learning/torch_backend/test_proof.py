@@ -67,6 +67,24 @@ def test_a_small_proven_module_takes_vmap_with_any_loss_of_pytorch(run, loss):
     assert_trained_like(results, plain_loop(module, on(samples, loss)))
 
 
+class ListedWeights(nn.Module):
+    def __init__(self):
+        super().__init__()
+        self.first = nn.Parameter(torch.randn(3, 4))
+        self.head, self.weights = nn.Linear(4, usual.CLASSES), [self.first]
+
+    def forward(self, x):
+        return self.head(torch.tanh(x.mean((2, 3)) @ self.weights[0]))
+
+
+def test_parameters_in_a_plain_list_are_trained(run):
+    module = ListedWeights()
+    samples = samples_for(module)
+    results = run(module, samples, clients=5)
+    assert engine_of(results)[1].endswith('through a plain list')
+    assert_trained_like(results, plain_loop(module, on(samples, functional.cross_entropy)))
+
+
 def obstacle_of(module):
     task = Task(IMAGE, usual.CLASSES, is_native=True)
     return build_plugin_model(lambda: module, task).engines.proofs.obstacle

@@ -138,6 +138,7 @@ class Trap(nn.Module):
         super().__init__()
         self.head, self.calls = nn.Linear(3 * SIDE * SIDE, CLASSES), 0
         self.register_buffer('scale', torch.ones(CLASSES))
+        self.frozen = nn.Parameter(torch.ones(CLASSES), requires_grad=False)
 
     def forward(self, x):
         return self.change(x, self.head(x.flatten(1)))
@@ -173,6 +174,14 @@ def scale_view(_, x, y):
     return y
 
 
+def count_shapes(self, x, y):
+    return count_calls(self, x, y) if isinstance(x.shape, torch.Size) else y
+
+
+def normalize_with(statistics, y):
+    return nn.functional.batch_norm(y, statistics, statistics.clone(), training=True)
+
+
 def assert_value(_, x, y):
     assert x.mean() < 100
     return y
@@ -200,5 +209,8 @@ TRAPS = {  # the change, and the reason
     'input in place': (lambda self, x, _: self.head(x.view(len(x), -1).mul_(2)), 'in place'),
     'possible view in place': (scale_view, 'in place'),
     'buffer in place': (lambda self, _, y: y + self.scale[:2].mul_(1).sum(), 'in place'),
+    'statistics in a buffer': (lambda self, _, y: normalize_with(self.scale, y), 'in place'),
+    'statistics in a parameter': (lambda self, _, y: normalize_with(self.frozen, y), 'in place'),
+    'type of a shape': (count_shapes, 'kind of tuple'),
     'parameter in place': (lambda self, _, y: y + self.head.bias.detach().mul_(1), 'overwritten'),
 }
