@@ -1,1 +1,1 @@
-"""Arrange runs as a study: seeds, variants, conditions and their controls."""
+"""Arrange groups of runs as a study of variants and conditions, and name them."""

@@ -33,9 +33,7 @@ from bosphorus.analysis.arrangement.factors import (
     variants_cross_data,
 )
 from bosphorus.analysis.arrangement.grid import Grid, Level, build_grid
-from bosphorus.analysis.arrangement.groups import Group, is_within, plain
-from bosphorus.analysis.reading.load import at
-from bosphorus.analysis.wording.naming import (
+from bosphorus.analysis.arrangement.naming import (
     component_name,
     display_names,
     is_wrapper,
@@ -45,7 +43,9 @@ from bosphorus.analysis.wording.naming import (
     short_key,
     with_noun,
 )
-from bosphorus.analysis.wording.text import Kind, alike, join_items
+from bosphorus.analysis.groups import Group, is_within, plain
+from bosphorus.analysis.reading.load import at
+from bosphorus.analysis.text import Kind, alike, join_items
 
 Cells = Mapping[tuple[int, int], Group]
 

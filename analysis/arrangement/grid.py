@@ -8,7 +8,7 @@ from itertools import product, takewhile
 from math import isnan
 from typing import NamedTuple
 
-from bosphorus.analysis.wording.text import join_items
+from bosphorus.analysis.text import join_items
 
 
 class Level(NamedTuple):

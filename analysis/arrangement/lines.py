@@ -7,7 +7,7 @@ from dataclasses import replace
 
 from bosphorus.analysis.arrangement.design import Design, arrange
 from bosphorus.analysis.arrangement.grid import Grid
-from bosphorus.analysis.arrangement.groups import Group
+from bosphorus.analysis.groups import Group
 
 
 def split_grid(groups: Sequence[Group], design: Design) -> dict[str, Design]:

@@ -9,10 +9,10 @@ from typing import Any, NamedTuple
 
 from bosphorus.analysis.arrangement.design import Design, arrange
 from bosphorus.analysis.arrangement.factors import Factors, find_attack_factors, find_factors
-from bosphorus.analysis.arrangement.groups import Group, unique_labels
+from bosphorus.analysis.arrangement.naming import display_names, name_values, with_display_names
+from bosphorus.analysis.groups import Group, unique_labels
 from bosphorus.analysis.metrics.robustness import byzantine
 from bosphorus.analysis.reading.load import Run
-from bosphorus.analysis.wording.naming import display_names, name_values, with_display_names
 
 
 class Pooled(NamedTuple):

@@ -6,13 +6,13 @@ from math import nan
 from statistics import fmean
 from typing import Final, NamedTuple
 
-from bosphorus.analysis.arrangement.groups import Group
 from bosphorus.analysis.causes import plans
 from bosphorus.analysis.causes.attribution import CAUSES
 from bosphorus.analysis.causes.places import label_cause
 from bosphorus.analysis.causes.selection import bottlenecks, costly_part, saving
 from bosphorus.analysis.causes.split import Split, count_rounds, split_rounds
 from bosphorus.analysis.causes.work import bubble_fraction
+from bosphorus.analysis.groups import Group
 from bosphorus.analysis.metrics.tasks import fault_options
 
 MAX_TRACED: Final = 24

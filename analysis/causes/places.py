@@ -18,7 +18,7 @@ from bosphorus.analysis.causes.split import MAX_SEEDS, RunSplit, Split
 from bosphorus.analysis.metrics.node_names import given_names
 from bosphorus.analysis.metrics.routes import mean_rates
 from bosphorus.analysis.reading.load import Run
-from bosphorus.analysis.wording.text import join_items
+from bosphorus.analysis.text import join_items
 from bosphorus.simulator.results.metric_names import builtin_results
 
 _MOST: Final = 0.7  # fraction of a cause's time that a named place must account for

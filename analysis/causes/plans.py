@@ -6,15 +6,15 @@ from collections.abc import Sequence
 from statistics import fmean
 from typing import Final, NamedTuple
 
-from bosphorus.analysis.arrangement.groups import Group
-from bosphorus.analysis.figures.parallelism import STEP_PARTS, mean_parts
-from bosphorus.analysis.wording.text import join_items
+from bosphorus.analysis.groups import Group
+from bosphorus.analysis.metrics.breakdowns import STEP_LABELS, mean_parts
+from bosphorus.analysis.text import join_items
 
 _LARGE: Final = 0.45  # of the gap between two plans, from which failures decide it
 VISIBLE: Final = 0.05  # of the whole, from which a part matters and can be named
 _MAX_NAMED: Final = 3
 
-NOUNS: Final = {part: label for part, (label, _) in STEP_PARTS.items()} | {
+NOUNS: Final = STEP_LABELS | {
     'compute': 'computing',
     'optimizer': 'the optimizer',
     'bubble': 'the pipeline bubble',

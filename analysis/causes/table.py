@@ -7,10 +7,10 @@ from math import fsum
 
 import pandas as pd
 
-from bosphorus.analysis.arrangement.groups import group
 from bosphorus.analysis.causes import plans
 from bosphorus.analysis.causes.attribution import CAUSES
 from bosphorus.analysis.causes.split import split_rounds
+from bosphorus.analysis.groups import group
 from bosphorus.analysis.reading.load import Run
 from bosphorus.analysis.values.run_values import value_of
 

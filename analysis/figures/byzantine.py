@@ -8,13 +8,13 @@ import numpy as np
 from matplotlib.axes import Axes
 from numpy.typing import NDArray
 
-from bosphorus.analysis.arrangement.groups import Group
 from bosphorus.analysis.figures.cells import bare_axes, cells
 from bosphorus.analysis.figures.marks import mark
 from bosphorus.analysis.figures.style import INK, MUTED, USE_COLOURS, look
+from bosphorus.analysis.groups import Group
 from bosphorus.analysis.metrics.quorums import Membership, Spread
 from bosphorus.analysis.metrics.robustness import resilience
-from bosphorus.analysis.wording.text import number
+from bosphorus.analysis.text import number
 
 _MAX_ARROW_LENGTH = 1.5  # maximum arrow length, relative to the gradient norm
 

@@ -8,7 +8,6 @@ import numpy as np
 from matplotlib.axes import Axes
 from numpy.typing import NDArray
 
-from bosphorus.analysis.arrangement.groups import Group
 from bosphorus.analysis.figures.marks import mark, trace
 from bosphorus.analysis.figures.style import (
     line_style,
@@ -17,14 +16,15 @@ from bosphorus.analysis.figures.style import (
     measure,
     spans_decades,
 )
+from bosphorus.analysis.groups import Group
 from bosphorus.analysis.metrics.clients import (
     client_accuracies,
     deltas,
     epsilon_of,
     updates_per_client,
 )
+from bosphorus.analysis.text import at_delta
 from bosphorus.analysis.values.scored_data import common_accuracy, with_actual_data
-from bosphorus.analysis.wording.text import at_delta
 from bosphorus.simulator.results.measures import measure_of
 
 MAX_POINTS = 100  # per line

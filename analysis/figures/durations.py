@@ -11,7 +11,6 @@ from matplotlib.axes import Axes
 from matplotlib.ticker import NullLocator
 from numpy.typing import NDArray
 
-from bosphorus.analysis.arrangement.groups import Group
 from bosphorus.analysis.figures.lanes import draw_shapes
 from bosphorus.analysis.figures.marks import mark, trace
 from bosphorus.analysis.figures.style import (
@@ -23,6 +22,7 @@ from bosphorus.analysis.figures.style import (
     name_ticks,
     spans_decades,
 )
+from bosphorus.analysis.groups import Group
 from bosphorus.analysis.metrics.latency import payload_latency
 from bosphorus.analysis.metrics.rounds import longest_round, round_seconds
 

@@ -9,9 +9,9 @@ from typing import Any, Final
 import numpy as np
 from matplotlib.axes import Axes
 
-from bosphorus.analysis.arrangement.groups import Group
 from bosphorus.analysis.figures.marks import mark
 from bosphorus.analysis.figures.style import MUTED, VARIANT_COLOURS, look
+from bosphorus.analysis.groups import Group
 from bosphorus.analysis.metrics.events import (
     Event,
     attack_spans,

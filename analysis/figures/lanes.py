@@ -11,10 +11,10 @@ from matplotlib.patches import PathPatch
 from matplotlib.path import Path as Outline
 from numpy.typing import ArrayLike
 
-from bosphorus.analysis.arrangement.groups import Group
 from bosphorus.analysis.figures.labels import write_labels
 from bosphorus.analysis.figures.marks import mark
 from bosphorus.analysis.figures.style import MUTED
+from bosphorus.analysis.groups import Group
 
 AXIS_HEIGHT: Final = 42.0
 """Height of the x axis below the lanes, in points."""

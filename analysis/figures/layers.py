@@ -8,9 +8,9 @@ import numpy as np
 from matplotlib.axes import Axes
 from matplotlib.ticker import MaxNLocator
 
-from bosphorus.analysis.arrangement.groups import Group
 from bosphorus.analysis.figures.marks import trace
 from bosphorus.analysis.figures.style import literal, look, measure
+from bosphorus.analysis.groups import Group
 from bosphorus.analysis.metrics.layers import Moment, layer_norms
 
 

@@ -35,7 +35,7 @@ def mark(artist: A, *, variant: int | None = None, tip: str = '', kind: str = ''
     tip : str
         The tooltip.
     kind : str
-        For an axis, the kind of its values (`bosphorus.analysis.wording.text.Kind`).
+        For an axis, the kind of its values (`bosphorus.analysis.text.Kind`).
 
     Returns
     -------

@@ -14,8 +14,8 @@ from matplotlib.axes import Axes
 from matplotlib.patches import Patch, Rectangle
 from numpy.typing import ArrayLike, NDArray
 
+from bosphorus.analysis.arrangement import grammar
 from bosphorus.analysis.arrangement.design import Condition, Design
-from bosphorus.analysis.arrangement.groups import Group
 from bosphorus.analysis.figures.marks import mark, trace
 from bosphorus.analysis.figures.shades import Shades, shades
 from bosphorus.analysis.figures.style import (
@@ -31,13 +31,13 @@ from bosphorus.analysis.figures.style import (
     name_rows,
     spans_decades,
 )
+from bosphorus.analysis.groups import Group
 from bosphorus.analysis.ranking.budget import is_cost, is_final_value
 from bosphorus.analysis.ranking.interpolation import interpolate, plotted_mean
 from bosphorus.analysis.ranking.measures import Criterion
 from bosphorus.analysis.ranking.ranges import expected_range
 from bosphorus.analysis.ranking.verdict import Crossing, select_crossovers
-from bosphorus.analysis.wording import grammar
-from bosphorus.analysis.wording.text import Kind, quantity, wrap_label
+from bosphorus.analysis.text import Kind, quantity, wrap_label
 
 _BAND_ALPHA = 0.14
 _STEPS = 32  # straight pieces of an interpolated line between two swept values

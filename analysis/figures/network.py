@@ -9,9 +9,9 @@ import pandas as pd
 from matplotlib.axes import Axes
 from matplotlib.collections import LineCollection
 
-from bosphorus.analysis.arrangement.groups import Group
 from bosphorus.analysis.figures.bends import route_links
 from bosphorus.analysis.figures.style import INK, MUTED, PAPER, USE_COLOURS, literal
+from bosphorus.analysis.groups import Group
 from bosphorus.analysis.metrics import by_link
 from bosphorus.analysis.metrics.node_names import given_names
 from bosphorus.analysis.metrics.rates import TIE, fullest_link

@@ -11,7 +11,6 @@ from matplotlib.axes import Axes
 from matplotlib.ticker import MaxNLocator
 from numpy.typing import NDArray
 
-from bosphorus.analysis.arrangement.groups import Group
 from bosphorus.analysis.figures.cells import cells
 from bosphorus.analysis.figures.labels import Label, write_labels
 from bosphorus.analysis.figures.lanes import draw_shapes, rectangle, set_up_lanes, write_heading
@@ -24,12 +23,13 @@ from bosphorus.analysis.figures.style import (
     USE_COLOURS,
     look,
 )
+from bosphorus.analysis.groups import Group
 from bosphorus.analysis.metrics import by_node, by_pair, hosts
 from bosphorus.analysis.metrics.cache import once
 from bosphorus.analysis.metrics.node_names import node_names
 from bosphorus.analysis.metrics.rates import TIE
 from bosphorus.analysis.reading.load import Run
-from bosphorus.analysis.wording.text import number, quantity, unit_of
+from bosphorus.analysis.text import number, quantity, unit_of
 from bosphorus.simulator.diagnostics.notices import plural
 
 MAX_COLUMNS: Final = 66

@@ -7,9 +7,9 @@ from collections.abc import Mapping
 import numpy as np
 from matplotlib.axes import Axes
 
-from bosphorus.analysis.arrangement.groups import Group
 from bosphorus.analysis.figures.marks import mark
 from bosphorus.analysis.figures.style import MUTED, beside, look, measure, name_rows, spans_decades
+from bosphorus.analysis.groups import Group
 
 
 def ratio_dots(ax: Axes, ratios: Mapping[Group, Mapping[int, float]], label: str) -> Axes:

@@ -5,10 +5,8 @@ from __future__ import annotations
 from collections.abc import Mapping, Sequence
 from typing import Final
 
-import numpy as np
 from matplotlib.axes import Axes
 
-from bosphorus.analysis.arrangement.groups import Group
 from bosphorus.analysis.figures.marks import mark
 from bosphorus.analysis.figures.style import (
     ACTIVITY_COLOURS,
@@ -17,7 +15,9 @@ from bosphorus.analysis.figures.style import (
     measure,
     name_rows,
 )
-from bosphorus.analysis.wording.text import Kind, quantity, share
+from bosphorus.analysis.groups import Group
+from bosphorus.analysis.metrics.breakdowns import STEP_LABELS, mean_parts
+from bosphorus.analysis.text import Kind, quantity, share
 
 Parts = Mapping[str, tuple[str, str]]
 """The label and color of each component."""
@@ -25,20 +25,21 @@ Parts = Mapping[str, tuple[str, str]]
 _BLUE, _RED, _GREEN, _PINK, _ORANGE, _SKY, _BROWN = VARIANT_COLOURS
 _GRAY = ACTIVITY_COLOURS['wait']
 
-STEP_PARTS: Final[Parts] = {
-    'compute': ('compute', _BLUE),
-    'slow_gpus': ('slow GPUs', ACTIVITY_COLOURS['straggler']),
-    'optimizer': ('optimizer', _SKY),
-    'bubble': ('pipeline bubble', _GRAY),
-    'imbalance': ('unequal stages', ACTIVITY_COLOURS['imbalance']),
-    'tensor': ('tensor-parallel communication', _ORANGE),
-    'pipeline': ('pipeline communication', _GREEN),
-    'data': ('data-parallel communication', _RED),
-    'context': ('context-parallel communication', INK),
-    'expert': ('expert all-to-all', _BROWN),
-    'left_out': ('workers left out of rounds', ACTIVITY_COLOURS['latency']),
-    'outside': ('inter-worker synchronization and faults', _PINK),
+_STEP_COLORS = {
+    'compute': _BLUE,
+    'slow_gpus': ACTIVITY_COLOURS['straggler'],
+    'optimizer': _SKY,
+    'bubble': _GRAY,
+    'imbalance': ACTIVITY_COLOURS['imbalance'],
+    'tensor': _ORANGE,
+    'pipeline': _GREEN,
+    'data': _RED,
+    'context': INK,
+    'expert': _BROWN,
+    'left_out': ACTIVITY_COLOURS['latency'],
+    'outside': _PINK,
 }
+STEP_PARTS: Final[Parts] = {name: (STEP_LABELS[name], c) for name, c in _STEP_COLORS.items()}
 TRAFFIC_PARTS: Final[Parts] = {
     name: STEP_PARTS[name] for name in ('tensor', 'pipeline', 'data', 'context', 'expert')
 }
@@ -57,19 +58,6 @@ MEMORY_PARTS: Final[Parts] = {
     'algorithm state': ('state of the training algorithm', _PINK),
     'reserve': ('reserve', _GRAY),
 }
-
-
-def mean_parts(group: Group, key: str) -> dict[str, float]:
-    """Return a group's mean breakdown of step time, traffic, memory or total time.
-
-    *key* is `step`, `step_bytes`, `memory` or `seconds`. Runs without that breakdown are ignored.
-    """
-    section = 'checkpoints' if key == 'seconds' else 'parallelism'
-    sections = [run.summary.get(section) or {} for run in group.runs]
-    preferred = 'step_by_cause' if key == 'step' else key  # only runs that lost time have it
-    runs = [parts for values in sections if (parts := values.get(preferred) or values.get(key))]
-    names = dict.fromkeys(name for parts in runs for name in parts)
-    return {name: float(np.mean([parts.get(name, 0.0) for parts in runs])) for name in names}
 
 
 def step_bars(ax: Axes, groups: Sequence[Group]) -> Axes:

@@ -8,7 +8,6 @@ from typing import Any, Final
 import numpy as np
 from matplotlib.axes import Axes
 
-from bosphorus.analysis.arrangement.groups import Group
 from bosphorus.analysis.causes.attribution import CAUSES
 from bosphorus.analysis.causes.split import Split, format_count
 from bosphorus.analysis.figures.marks import mark
@@ -20,10 +19,11 @@ from bosphorus.analysis.figures.style import (
     measure,
     name_rows,
 )
+from bosphorus.analysis.groups import Group
 from bosphorus.analysis.metrics import call_seconds
+from bosphorus.analysis.text import count, quantity, share
 from bosphorus.analysis.values.run_values import run_target
 from bosphorus.analysis.values.scored_data import common_column
-from bosphorus.analysis.wording.text import count, quantity, share
 
 CALL_PARTS: Final = {'transfer': 'fullest link transmits', 'wait': 'latency and waiting'}
 """The parts of a collective call, by the activity whose color they have."""

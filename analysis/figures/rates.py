@@ -9,16 +9,16 @@ import numpy as np
 from matplotlib.axes import Axes
 from numpy.typing import NDArray
 
-from bosphorus.analysis.arrangement.groups import Group
 from bosphorus.analysis.figures.activity import merge_spans
 from bosphorus.analysis.figures.labels import Label, write_labels
 from bosphorus.analysis.figures.lanes import draw_shapes, rectangle, set_up_lanes, write_heading
 from bosphorus.analysis.figures.network import busiest
 from bosphorus.analysis.figures.style import ACTIVITY_COLOURS, INK, MUTED, look, measure
+from bosphorus.analysis.groups import Group
 from bosphorus.analysis.metrics.events import Period, fault_periods
 from bosphorus.analysis.metrics.rates import Link, Rates, bin_width_ns, fullest_link, link_rates
 from bosphorus.analysis.metrics.rounds import round_seconds
-from bosphorus.analysis.wording.text import quantity, share, times
+from bosphorus.analysis.text import quantity, share, times
 
 OTHER_JOB_COLOR: Final = ACTIVITY_COLOURS['wait']
 FAULT_COLOR: Final = ACTIVITY_COLOURS['latency']

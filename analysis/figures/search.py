@@ -7,9 +7,9 @@ from typing import Any
 
 from matplotlib.axes import Axes
 
-from bosphorus.analysis.arrangement.groups import Group
 from bosphorus.analysis.figures.marks import mark, trace
 from bosphorus.analysis.figures.style import line_style, literal, look, measure, spans_decades
+from bosphorus.analysis.groups import Group
 from bosphorus.analysis.metrics.curves import band
 from bosphorus.analysis.metrics.search import search
 

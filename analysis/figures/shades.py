@@ -7,7 +7,7 @@ from typing import Final, NamedTuple
 import numpy as np
 from numpy.typing import ArrayLike, NDArray
 
-from bosphorus.analysis.wording.text import Kind, quantity, times
+from bosphorus.analysis.text import Kind, quantity, times
 
 # The scale spans at least these gaps, so that a small one does not look like a failure.
 _MIN_DIFFERENCE: Final = 0.2  # of fractions, such as accuracies

@@ -9,11 +9,11 @@ from typing import Final
 import numpy as np
 from matplotlib.axes import Axes
 
-from bosphorus.analysis.arrangement.groups import Group
 from bosphorus.analysis.figures.lanes import draw_shapes
 from bosphorus.analysis.figures.marks import trace
 from bosphorus.analysis.figures.nodes import node_ticks
 from bosphorus.analysis.figures.style import PAPER, line_style, literal, look, measure
+from bosphorus.analysis.groups import Group
 from bosphorus.analysis.metrics import staleness
 from bosphorus.analysis.metrics.spread import staleness_by_worker
 

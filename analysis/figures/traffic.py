@@ -9,11 +9,11 @@ import numpy as np
 from matplotlib.axes import Axes
 from numpy.typing import NDArray
 
-from bosphorus.analysis.arrangement.groups import Group
 from bosphorus.analysis.figures.marks import trace
 from bosphorus.analysis.figures.style import literal, look, measure, spans_decades
+from bosphorus.analysis.groups import Group
 from bosphorus.analysis.metrics import by_link, simulated_seconds
-from bosphorus.analysis.wording.text import Kind
+from bosphorus.analysis.text import Kind
 
 HOSTS: Final = 64
 """Maximum number of individual hosts or links; more are averaged into this many bins."""

@@ -24,7 +24,7 @@ from bosphorus.analysis.metrics.events import attack_spans
 from bosphorus.analysis.metrics.robustness import has_robust_rule
 from bosphorus.analysis.metrics.usage import Floats, Usage, reports_selection, usage
 from bosphorus.analysis.reading.load import Run
-from bosphorus.analysis.wording.text import number, share
+from bosphorus.analysis.text import number, share
 
 COLORS: Final = {
     'used': USE_COLOURS[2],

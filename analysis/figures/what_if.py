@@ -10,7 +10,7 @@ from matplotlib.axes import Axes
 
 from bosphorus.analysis.figures.marks import mark
 from bosphorus.analysis.figures.style import MUTED, beside, look, measure, name_rows
-from bosphorus.analysis.wording.text import Kind
+from bosphorus.analysis.text import Kind
 
 
 class Bar(NamedTuple):

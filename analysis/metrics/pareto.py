@@ -8,9 +8,9 @@ from typing import NamedTuple
 import numpy as np
 from numpy.typing import ArrayLike, NDArray
 
-from bosphorus.analysis.arrangement.groups import Group
+from bosphorus.analysis.groups import Group
 from bosphorus.analysis.metrics.curves import final, simulated_seconds
-from bosphorus.analysis.ranking.statistics import estimate
+from bosphorus.analysis.metrics.statistics import estimate
 
 
 def efficient(costs: ArrayLike) -> NDArray[np.bool_]:

@@ -7,8 +7,8 @@ from typing import Any
 
 import pandas as pd
 
-from bosphorus.analysis.arrangement.groups import Group
-from bosphorus.analysis.ranking.statistics import estimate
+from bosphorus.analysis.groups import Group
+from bosphorus.analysis.metrics.statistics import estimate
 from bosphorus.analysis.reading.load import Run
 
 

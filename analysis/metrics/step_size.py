@@ -5,7 +5,7 @@ from __future__ import annotations
 from statistics import fmean
 from typing import NamedTuple
 
-from bosphorus.analysis.arrangement.groups import Group
+from bosphorus.analysis.groups import Group
 from bosphorus.analysis.reading.load import at
 
 

@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Mapping, Sequence
 from typing import Any
 
-from bosphorus.analysis.arrangement.groups import Group
+from bosphorus.analysis.groups import Group
 from bosphorus.simulator.results.learning_rates import rate_of, varies_rate
 
 

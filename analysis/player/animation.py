@@ -23,7 +23,6 @@ from matplotlib.textpath import TextPath
 from matplotlib.transforms import Affine2D
 from PIL import Image, ImageDraw, ImageFont
 
-from bosphorus.analysis.arrangement.groups import Group
 from bosphorus.analysis.figures.style import (
     ACTIVITY_COLOURS,
     INK,
@@ -32,9 +31,10 @@ from bosphorus.analysis.figures.style import (
     VARIANT_COLOURS,
     use_report_style,
 )
+from bosphorus.analysis.groups import Group
 from bosphorus.analysis.metrics import round_ends
 from bosphorus.analysis.player.scene import SIZE, end_of, on_their_way, scene, tempo
-from bosphorus.analysis.wording.text import kind_of, quantity
+from bosphorus.analysis.text import kind_of, quantity
 from bosphorus.simulator.diagnostics.errors import RunFolderError
 from bosphorus.simulator.host.atomic import prepare_output, replacing
 

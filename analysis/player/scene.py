@@ -18,7 +18,7 @@ from bosphorus.analysis.metrics.node_names import given_names
 from bosphorus.analysis.metrics.routes import has_reroutes, promises, routes
 from bosphorus.analysis.player.waits import slowdowns, waits
 from bosphorus.analysis.reading.load import Run
-from bosphorus.analysis.wording.text import join_items
+from bosphorus.analysis.text import join_items
 from bosphorus.simulator.diagnostics.errors import RunFolderError
 from bosphorus.simulator.diagnostics.notices import plural
 

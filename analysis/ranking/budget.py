@@ -10,14 +10,14 @@ from typing import Final, NamedTuple
 
 import numpy as np
 
-from bosphorus.analysis.arrangement.groups import Group
+from bosphorus.analysis.groups import Group
 from bosphorus.analysis.metrics.cache import once
 from bosphorus.analysis.metrics.curves import curve, curve_points, round_ends
 from bosphorus.analysis.ranking.measures import Criterion
 from bosphorus.analysis.ranking.significance import paired_test
 from bosphorus.analysis.reading.load import Run
+from bosphorus.analysis.text import count, format_range, number, quantity
 from bosphorus.analysis.values.endings import TOTALS, ending, stop_limit
-from bosphorus.analysis.wording.text import count, format_range, number, quantity
 from bosphorus.simulator.results.metric_names import builtin_results
 
 UNEQUAL: Final = 2.0

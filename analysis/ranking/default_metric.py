@@ -17,7 +17,7 @@ from bosphorus.analysis.arrangement.factors import (
     find_topics,
     settings_of,
 )
-from bosphorus.analysis.arrangement.groups import Group, plain, request_order
+from bosphorus.analysis.groups import Group, plain, request_order
 from bosphorus.analysis.values.run_values import even, value_of
 from bosphorus.simulator.results.measures import default_measure
 from bosphorus.simulator.results.schema.entries import Best

@@ -7,7 +7,7 @@ from math import isnan
 from typing import Final
 
 from bosphorus.analysis.arrangement.design import Design
-from bosphorus.analysis.arrangement.groups import Group
+from bosphorus.analysis.groups import Group
 from bosphorus.analysis.ranking.measures import Criterion
 from bosphorus.analysis.reading.load import Run
 from bosphorus.analysis.values.run_values import has_lost_model, value_of

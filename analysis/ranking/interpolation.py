@@ -10,7 +10,7 @@ import numpy as np
 from numpy.typing import ArrayLike, NDArray
 
 from bosphorus.analysis.arrangement.design import Design
-from bosphorus.analysis.arrangement.groups import Group
+from bosphorus.analysis.groups import Group
 from bosphorus.analysis.ranking.budget import is_cost
 from bosphorus.analysis.ranking.measures import Criterion
 

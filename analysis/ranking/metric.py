@@ -6,7 +6,7 @@ from collections.abc import Sequence
 from math import isnan, nan
 from typing import Final
 
-from bosphorus.analysis.arrangement.groups import Group
+from bosphorus.analysis.groups import Group
 from bosphorus.analysis.metrics import curve
 from bosphorus.analysis.metrics.curves import SUBSTITUTES
 from bosphorus.analysis.metrics.scaling import tokens_per_sample

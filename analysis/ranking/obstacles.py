@@ -6,7 +6,7 @@ from collections.abc import Mapping, Sequence
 from math import isnan
 from typing import Final, NamedTuple
 
-from bosphorus.analysis.arrangement.groups import Group
+from bosphorus.analysis.groups import Group
 from bosphorus.analysis.metrics.scaling import gpus_per_worker
 from bosphorus.analysis.ranking.metric import Metric
 from bosphorus.analysis.reading.load import at

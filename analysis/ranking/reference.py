@@ -7,7 +7,7 @@ from math import inf, isclose, isnan, nan
 from statistics import fmean
 from typing import Any, NamedTuple
 
-from bosphorus.analysis.arrangement.groups import Group
+from bosphorus.analysis.groups import Group
 from bosphorus.analysis.metrics.curves import curve_before_divergence, has_diverged, round_ends
 from bosphorus.analysis.ranking.measures import Criterion
 from bosphorus.analysis.reading.load import Run

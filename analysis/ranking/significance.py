@@ -11,7 +11,7 @@ from typing import Final, Literal, NamedTuple, TypeVar
 import numpy as np
 from numpy.typing import NDArray
 
-from bosphorus.analysis.ranking.statistics import (
+from bosphorus.analysis.metrics.statistics import (
     SAME,
     SAME_RATIO,
     Contrast,

@@ -13,12 +13,12 @@ from matplotlib.axes import Axes
 
 from bosphorus.analysis.arrangement.design import arrange
 from bosphorus.analysis.arrangement.factors import find_factors
-from bosphorus.analysis.arrangement.groups import Group, group
 from bosphorus.analysis.causes.table import REQUIREMENTS
 from bosphorus.analysis.figures import along
 from bosphorus.analysis.figures.curves import CurveAxis, extent, learning
 from bosphorus.analysis.figures.pdf_fonts import TrueTypeFigure
 from bosphorus.analysis.figures.style import MUTED, literal, use_report_style
+from bosphorus.analysis.groups import Group, group
 from bosphorus.analysis.metrics import AXES
 from bosphorus.analysis.metrics.curves import ALL_AXES, curve, recorded_metrics
 from bosphorus.analysis.ranking.measures import Criterion
@@ -40,7 +40,7 @@ from bosphorus.analysis.report.render.files import (
 from bosphorus.analysis.report.render.page import main_figure
 from bosphorus.analysis.report.sections.workers import absence_reason
 from bosphorus.analysis.report.study import Study
-from bosphorus.analysis.wording.text import wrap_label
+from bosphorus.analysis.text import wrap_label
 from bosphorus.simulator.diagnostics.errors import BosphorusError, must_be_known
 
 _RATES: Final = 'traffic between hosts, `record.links`, and runs of version 0.9.0 or later'

@@ -8,9 +8,9 @@ from typing import Final
 
 from markupsafe import Markup, escape
 
-from bosphorus.analysis.arrangement.groups import Group
-from bosphorus.analysis.ranking.statistics import SAME, Contrast
-from bosphorus.analysis.wording.text import number, share, times
+from bosphorus.analysis.groups import Group
+from bosphorus.analysis.metrics.statistics import SAME, Contrast
+from bosphorus.analysis.text import number, share, times
 
 MAX_NAMES: Final = 4
 """Number of variants that a sentence lists by name."""

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from typing import NamedTuple
 
-from bosphorus.analysis.arrangement.groups import Group, plain
+from bosphorus.analysis.groups import Group, plain
 from bosphorus.analysis.metrics.scaling import gpus_per_worker, workers
 from bosphorus.analysis.ranking.measures import Criterion
 from bosphorus.analysis.report.study import Study

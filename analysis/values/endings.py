@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Sequence
 from typing import Final
 
-from bosphorus.analysis.arrangement.groups import Group
+from bosphorus.analysis.groups import Group
 from bosphorus.analysis.metrics import curve
 from bosphorus.analysis.reading.load import Run
 from bosphorus.analysis.values.run_values import declared, has_lost_model

@@ -11,7 +11,7 @@ from functools import partial
 from math import inf, isclose, isfinite, isnan, nan
 from typing import Final, NamedTuple
 
-from bosphorus.analysis.arrangement.groups import Group
+from bosphorus.analysis.groups import Group
 from bosphorus.analysis.metrics import (
     bus_bandwidth,
     call_seconds,

@@ -8,7 +8,7 @@ from itertools import combinations
 from math import isnan
 from typing import Any
 
-from bosphorus.analysis.arrangement.groups import Group
+from bosphorus.analysis.groups import Group
 from bosphorus.analysis.metrics import curve
 from bosphorus.analysis.reading.load import Run
 from bosphorus.analysis.values.endings import TARGETS, ending

@@ -9,7 +9,7 @@ from math import floor
 import networkx as nx
 
 from bosphorus.simulator.assembly.datasets import dataset_of
-from bosphorus.simulator.cluster.failures.outages import resolve_nodes
+from bosphorus.simulator.cluster.selectors import resolve_nodes
 from bosphorus.simulator.diagnostics.errors import ScenarioError
 from bosphorus.simulator.keys.schema import WORKER_ROLES, Adversaries, Byzantine, Scenario
 from bosphorus.simulator.registry import TrainingProperties

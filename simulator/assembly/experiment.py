@@ -19,7 +19,7 @@ from bosphorus.simulator.assembly.setup import RunSetup
 from bosphorus.simulator.assembly.skipping import obstacle_to_skipping
 from bosphorus.simulator.cluster.cluster import Cluster
 from bosphorus.simulator.cluster.failures.injection import inject_faults
-from bosphorus.simulator.cluster.time_series import apply_profiles
+from bosphorus.simulator.cluster.failures.time_series import apply_profiles
 from bosphorus.simulator.diagnostics.errors import DataError, PluginError
 from bosphorus.simulator.keys.schema import Learning as LearningSection
 from bosphorus.simulator.learning import Learning, Optimizer

@@ -8,7 +8,7 @@ from pathlib import Path
 import click
 import pyarrow.compute as pc
 
-from bosphorus.analysis.arrangement.groups import split_superseded, variant_labels
+from bosphorus.analysis.groups import split_superseded, variant_labels
 from bosphorus.analysis.reading.load import Run
 from bosphorus.simulator.diagnostics.errors import BosphorusError, as_sentence
 from bosphorus.simulator.recording.folder import reason

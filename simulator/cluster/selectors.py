@@ -3,12 +3,16 @@
 from __future__ import annotations
 
 import re
+from typing import Annotated, TypeAlias
 
 import numpy as np
+from annotated_types import MinLen
 from numpy.typing import NDArray
 
 from bosphorus.simulator.cluster.networking.network import Network
 from bosphorus.simulator.diagnostics.errors import ScenarioError
+
+Names: TypeAlias = str | int | Annotated[list[str | int], MinLen(1)]
 
 _NODES = re.compile(r'(\d+)(?:\.\.(\d+))?|(\*)')
 
@@ -84,3 +88,9 @@ def _named_ends(network: Network) -> tuple[NDArray[np.int64], NDArray[np.int64]]
         if 'named_end' in data:
             target[2 * edge] = source[2 * edge + 1] = data['named_end']
     return source, target
+
+
+def resolve_nodes(names: Names, nodes: int, what: str) -> list[int]:
+    """Resolve node selectors such as ``0..7`` to a sorted list of nodes."""
+    selectors = names if isinstance(names, list) else [names]
+    return sorted({int(k) for name in selectors for k in nodes_named(str(name), nodes, what)})

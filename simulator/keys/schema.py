@@ -19,9 +19,9 @@ from bosphorus.simulator.cluster.distributions import (
     RateOrLaw,
     TimeOrLaw,
 )
-from bosphorus.simulator.cluster.failures.outages import Names
 from bosphorus.simulator.cluster.networking.network import Messaging, Routing
 from bosphorus.simulator.cluster.networking.tcp import TcpSettings
+from bosphorus.simulator.cluster.selectors import Names
 from bosphorus.simulator.keys.sections.attack_time import PointInRun
 from bosphorus.simulator.keys.sections.base import Section
 from bosphorus.simulator.keys.sections.batches import MAX_BATCH_SIZE, BatchSizes

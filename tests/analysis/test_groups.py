@@ -2,7 +2,7 @@ from __future__ import annotations
 
 import pytest
 
-from bosphorus.analysis.arrangement.groups import differences, group, split_superseded
+from bosphorus.analysis.groups import differences, group, split_superseded
 from bosphorus.analysis.reading.load import load
 
 

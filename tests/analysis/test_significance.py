@@ -4,13 +4,13 @@ import numpy as np
 import pytest
 from scipy import stats
 
+from bosphorus.analysis.metrics.statistics import probability_of_improvement
 from bosphorus.analysis.ranking.significance import (
     hochberg,
     paired_test,
     resolution_of,
     seeds_needed,
 )
-from bosphorus.analysis.ranking.statistics import probability_of_improvement
 
 NEVER = float('inf')
 

@@ -5,7 +5,7 @@ import pytest
 from hypothesis import given, settings
 from hypothesis import strategies as st
 
-from bosphorus.analysis.ranking.statistics import (
+from bosphorus.analysis.metrics.statistics import (
     contrast,
     estimate,
     interquartile_mean,

@@ -147,7 +147,7 @@ def thousand(tmp_path_factory):
 
 def test_speed_of_totals_of_a_thousand_runs(guard, thousand):
     from bosphorus.analysis.reading.load import load
-    from bosphorus.analysis.values.totals import totals
+    from bosphorus.analysis.totals import totals
 
     frame = guard(lambda: totals(load(thousand).runs))
 

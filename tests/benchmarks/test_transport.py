@@ -5,7 +5,7 @@ import simpy
 
 from bosphorus.simulator.cluster.cluster import Cluster, Devices
 from bosphorus.simulator.cluster.networking.network import Network
-from bosphorus.simulator.cluster.networking.transport import Transport
+from bosphorus.simulator.cluster.transport import Transport
 from bosphorus.simulator.recording import Recorder
 from bosphorus.simulator.recording.options import NOTHING
 from bosphorus.simulator.registry import TOPOLOGIES

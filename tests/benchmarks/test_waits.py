@@ -12,8 +12,8 @@ from click.testing import CliRunner
 from PIL import Image, ImageSequence
 
 import bosphorus
-from bosphorus.analysis.arrangement.groups import group
 from bosphorus.analysis.export.timeline import events, write_timeline
+from bosphorus.analysis.groups import group
 from bosphorus.analysis.player.animation import write_animation
 from bosphorus.analysis.reading.load import read_run
 from bosphorus.analysis.reading.small_table import open_parts

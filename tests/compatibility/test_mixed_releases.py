@@ -8,7 +8,7 @@ from click.testing import CliRunner
 
 import bosphorus
 from bosphorus import BosphorusWarning
-from bosphorus.analysis.arrangement.groups import group
+from bosphorus.analysis.groups import group
 from bosphorus.plugin import algorithm
 from bosphorus.simulator.cli import main
 from bosphorus.simulator.diagnostics.errors import BosphorusError, RunFolderError

@@ -8,7 +8,7 @@ from pathlib import Path
 import pytest
 
 import bosphorus
-from bosphorus.analysis.arrangement.groups import flatten
+from bosphorus.analysis.groups import flatten
 from bosphorus.analysis.reading.load import load
 from bosphorus.simulator.diagnostics.errors import ScenarioError
 from bosphorus.simulator.results.formats.format13_options import OLD_BEHAVIOR

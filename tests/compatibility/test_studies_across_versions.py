@@ -7,7 +7,7 @@ from pathlib import Path
 import pytest
 
 import bosphorus
-from bosphorus.analysis.wording.naming import display_names
+from bosphorus.analysis.arrangement.naming import display_names
 from bosphorus.plugin import MetricProperties
 from bosphorus.simulator.identity.reach import hash_objects, trace_component
 

@@ -12,7 +12,7 @@ import numpy as np
 import bosphorus
 from bosphorus.simulator.training.lazy.vectors import Vector
 from bosphorus.simulator.training.measurement.progress.scoreboard import Scoreboard
-from bosphorus.simulator.training.runtime.execution import backlog
+from bosphorus.simulator.training.runtime.compute import backlog
 
 GARBAGE_BYTES = 50_000  # about 7 models
 MIN_FRACTION = 0.05  # of a model; smaller arrays hold metrics, and larger ones may be fragments

@@ -12,7 +12,7 @@ from pathlib import Path
 import click
 from packaging.version import Version
 
-from bosphorus.analysis.arrangement.groups import group, split_superseded
+from bosphorus.analysis.groups import group, split_superseded
 from bosphorus.analysis.metrics.curves import curve
 from bosphorus.analysis.ranking.measures import Criterion
 from bosphorus.analysis.ranking.reference import seed_values

@@ -3,7 +3,7 @@
 import pytest
 
 import bosphorus
-from bosphorus.analysis.arrangement.groups import setting
+from bosphorus.analysis.groups import setting
 from bosphorus.analysis.reading.load import load
 from bosphorus.analysis.report.render.page import content
 from bosphorus.analysis.report.study import Study

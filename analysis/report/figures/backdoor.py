@@ -8,6 +8,7 @@ from typing import Final
 
 import numpy as np
 
+from bosphorus.analysis.arrangement import grammar
 from bosphorus.analysis.figures import heat_map
 from bosphorus.analysis.metrics.classes import has_backdoor
 from bosphorus.analysis.ranking.budget import is_final_value
@@ -16,7 +17,6 @@ from bosphorus.analysis.report.figures.benchmark import heat_maps
 from bosphorus.analysis.report.figures.main_figure import answer, main_curve
 from bosphorus.analysis.report.figures.panels import Figure, Panel
 from bosphorus.analysis.report.study import Study, WorstCase, rule_name
-from bosphorus.analysis.wording import grammar
 
 _SUCCESS: Final = 'attack_success_rate'
 

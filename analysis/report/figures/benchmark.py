@@ -6,8 +6,8 @@ from functools import partial
 
 import numpy as np
 
-from bosphorus.analysis.arrangement.groups import Group
 from bosphorus.analysis.figures import heat_map
+from bosphorus.analysis.groups import Group
 from bosphorus.analysis.report.figures.panels import Figure, Panel
 from bosphorus.analysis.report.study import WorstCase, rule_name
 

@@ -9,12 +9,14 @@ from typing import Any, Final
 import numpy as np
 from numpy.typing import NDArray
 
+from bosphorus.analysis.arrangement import grammar
 from bosphorus.analysis.arrangement.factors import find_factors
-from bosphorus.analysis.arrangement.groups import Group
+from bosphorus.analysis.arrangement.naming import display_names, noun_of, short_key
 from bosphorus.analysis.figures.curves import drawn_curve, is_fraction, progress_axis
 from bosphorus.analysis.figures.events import marked_events
 from bosphorus.analysis.figures.style import LOOKS, look
 from bosphorus.analysis.figures.svg import VARIABLES
+from bosphorus.analysis.groups import Group
 from bosphorus.analysis.metrics.curves import (
     ALL_AXES,
     SUBSTITUTES,
@@ -31,8 +33,6 @@ from bosphorus.analysis.report.study import Study
 from bosphorus.analysis.report.summary.caveats.budgets import is_reversed
 from bosphorus.analysis.report.summary.headline import answer_of
 from bosphorus.analysis.values.scored_data import common_curve, mixed_scopes_note, with_actual_data
-from bosphorus.analysis.wording import grammar
-from bosphorus.analysis.wording.naming import display_names, noun_of, short_key
 from bosphorus.simulator.results.measures import CURVES, curve_label
 
 _UNITS: Final = {

@@ -10,14 +10,14 @@ from typing import Final
 import numpy as np
 import pandas as pd
 
-from bosphorus.analysis.arrangement.controls import has_iid_data
-from bosphorus.analysis.arrangement.groups import Group
+from bosphorus.analysis.controls.controls import has_iid_data
 from bosphorus.analysis.figures.classes import (
     MAX_NAMED,
     fractions_by_class,
     names_height,
     samples_by_worker,
 )
+from bosphorus.analysis.groups import Group
 from bosphorus.analysis.metrics.classes import (
     attacked_classes,
     class_accuracies,

@@ -6,13 +6,13 @@ from functools import partial
 
 from matplotlib.axes import Axes
 
-from bosphorus.analysis.arrangement.groups import Group
 from bosphorus.analysis.figures.contacts import (
     MAX_ROUND_LINES,
     MAX_ROWS,
     contact_timeline,
     nodes_with_contacts,
 )
+from bosphorus.analysis.groups import Group
 from bosphorus.analysis.metrics.contacts import has_contacts
 from bosphorus.analysis.report.figures.panels import HALF, Figure, Panel
 from bosphorus.analysis.report.figures.traced import join_sentences

@@ -8,8 +8,8 @@ from functools import partial
 from math import inf
 from typing import Final
 
+from bosphorus.analysis.arrangement import grammar
 from bosphorus.analysis.arrangement.grid import Grid
-from bosphorus.analysis.arrangement.groups import Group
 from bosphorus.analysis.figures.curves import (
     CurveAxis,
     extent,
@@ -20,14 +20,14 @@ from bosphorus.analysis.figures.curves import (
     zero_curves,
 )
 from bosphorus.analysis.figures.style import LOOKS
+from bosphorus.analysis.groups import Group
 from bosphorus.analysis.metrics import curve
 from bosphorus.analysis.metrics.curves import ALL_AXES, has_diverged, plotted_curve, with_substitute
 from bosphorus.analysis.report.figures.panels import HALF, Figure, Mark, Panel, sample
 from bosphorus.analysis.report.study import Study
+from bosphorus.analysis.text import join_items
 from bosphorus.analysis.values.run_values import scope_of
 from bosphorus.analysis.values.scored_data import mixed_scopes_note
-from bosphorus.analysis.wording import grammar
-from bosphorus.analysis.wording.text import join_items
 
 LINES: Final = 14
 """Maximum number of variants whose lines remain distinguishable in one figure."""

@@ -9,8 +9,8 @@ from math import ceil
 from statistics import fmean
 from typing import Final
 
-from bosphorus.analysis.arrangement.groups import Group
 from bosphorus.analysis.figures.overlay import ACCURACY_COLORS, ATTACKER_COLOR, draw_overlay
+from bosphorus.analysis.groups import Group
 from bosphorus.analysis.metrics.spread import peer_accuracies
 from bosphorus.analysis.reading.load import Run
 from bosphorus.analysis.report.figures.panels import Figure, Mark, Panel, graph_size, patch

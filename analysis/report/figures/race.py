@@ -9,8 +9,8 @@ from typing import Final
 
 import numpy as np
 
-from bosphorus.analysis.arrangement.groups import Group
 from bosphorus.analysis.figures.curves import CurveAxis, extent, learning
+from bosphorus.analysis.groups import Group
 from bosphorus.analysis.metrics.curves import curve_before_divergence, curve_points, has_diverged
 from bosphorus.analysis.ranking.budget import timed_by
 from bosphorus.analysis.ranking.measures import Criterion

@@ -9,8 +9,8 @@ from typing import Final
 import numpy as np
 from numpy.typing import NDArray
 
-from bosphorus.analysis.arrangement.groups import Group
 from bosphorus.analysis.figures.measured import plotted_values
+from bosphorus.analysis.groups import Group
 from bosphorus.analysis.metrics import ACTIVITIES, activity_shares, by_link, simulated_seconds
 from bosphorus.analysis.metrics.curves import curve_points, plotted_curve
 from bosphorus.analysis.metrics.rounds import round_seconds

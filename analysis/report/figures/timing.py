@@ -12,7 +12,6 @@ from typing import Final
 
 import numpy as np
 
-from bosphorus.analysis.arrangement.groups import Group
 from bosphorus.analysis.figures.activity import (
     TRANSFERS,
     gantt,
@@ -22,6 +21,7 @@ from bosphorus.analysis.figures.activity import (
 )
 from bosphorus.analysis.figures.durations import round_block, round_tail, round_times
 from bosphorus.analysis.figures.staleness import staleness_block, worker_staleness
+from bosphorus.analysis.groups import Group
 from bosphorus.analysis.metrics import hosts, simulated_seconds
 from bosphorus.analysis.metrics.events import fault_periods
 from bosphorus.analysis.metrics.node_names import given_names
@@ -32,7 +32,7 @@ from bosphorus.analysis.report.figures.panels import FULL, Figure, Mark, Panel, 
 from bosphorus.analysis.report.figures.scales import FIRST_ROUNDS, gantt_scale
 from bosphorus.analysis.report.figures.traced import first_seeds, join_sentences, with_network
 from bosphorus.analysis.report.study import Study
-from bosphorus.analysis.wording.text import quantity
+from bosphorus.analysis.text import quantity
 
 _UNEVEN: Final = 1.1  # ratio of the longest round to the shortest from which a plot shows more
 # Ratios to a usual round from which the longest gets a timeline. Asynchronous rounds vary anyway.

@@ -14,7 +14,6 @@ from typing import Final
 import numpy as np
 from numpy.typing import NDArray
 
-from bosphorus.analysis.arrangement.groups import Group
 from bosphorus.analysis.figures.durations import latency_tail
 from bosphorus.analysis.figures.lanes import AXIS_HEIGHT
 from bosphorus.analysis.figures.nodes import (
@@ -38,6 +37,7 @@ from bosphorus.analysis.figures.rates import (
     share_time,
 )
 from bosphorus.analysis.figures.style import USE_COLOURS
+from bosphorus.analysis.groups import Group
 from bosphorus.analysis.metrics import hosts, whole
 from bosphorus.analysis.metrics.events import fault_periods
 from bosphorus.analysis.metrics.latency import payload_latency
@@ -61,7 +61,7 @@ from bosphorus.analysis.report.figures.traced import (
     with_network,
 )
 from bosphorus.analysis.report.study import Study
-from bosphorus.analysis.wording.text import number, unit_of
+from bosphorus.analysis.text import number, unit_of
 from bosphorus.simulator.results.metric_names import builtin_results
 
 _EVEN: Final = 1.02  # ratio up to which the bars of nodes look equal

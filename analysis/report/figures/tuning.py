@@ -6,15 +6,15 @@ from collections.abc import Sequence
 from functools import partial
 from typing import Any
 
-from bosphorus.analysis.arrangement.groups import Group
+from bosphorus.analysis.arrangement import grammar
 from bosphorus.analysis.figures.tuning import RateCurve, rate_curves
+from bosphorus.analysis.groups import Group
 from bosphorus.analysis.metrics.tuning import chosen_rate, rate_walk, trial_seed_counts
 from bosphorus.analysis.ranking.measures import Criterion
 from bosphorus.analysis.report.figures.curves import MAX_PANELS
 from bosphorus.analysis.report.figures.main_figure import variant_legend
 from bosphorus.analysis.report.figures.panels import Figure, Panel
 from bosphorus.analysis.report.study import Study
-from bosphorus.analysis.wording import grammar
 
 
 def tuning_figure(study: Study) -> Figure | None:

@@ -6,12 +6,12 @@ from collections.abc import Sequence
 from math import inf
 from typing import Final
 
-from bosphorus.analysis.arrangement.attack_controls import ControlPair, Scores
+from bosphorus.analysis.arrangement import grammar
+from bosphorus.analysis.controls.attack_controls import ControlPair, Scores
 from bosphorus.analysis.report.study import Study
 from bosphorus.analysis.report.summary.answers.ranking import are_attacks
 from bosphorus.analysis.report.summary.sentence import EMPTY, Phrase, compose, join_list
 from bosphorus.analysis.report.tables.results import Cell, Row, Table
-from bosphorus.analysis.wording import grammar
 from bosphorus.simulator.results.harm import main_score
 
 MAX_LISTED: Final = 3  # values in the sentence; the table has all

@@ -12,22 +12,22 @@ import pandas as pd
 from markupsafe import Markup
 from matplotlib.axes import Axes
 
-from bosphorus.analysis.arrangement.groups import Group
+from bosphorus.analysis.arrangement import grammar
 from bosphorus.analysis.figures.marks import mark
 from bosphorus.analysis.figures.style import INK, RULE, look, measure, name_rows, spans_decades
+from bosphorus.analysis.groups import Group
+from bosphorus.analysis.metrics.statistics import estimate
 from bosphorus.analysis.ranking.reference import (
     ReferenceCell,
     is_per_round,
     reference_cells,
     stored_reference,
 )
-from bosphorus.analysis.ranking.statistics import estimate
 from bosphorus.analysis.report.figures.panels import FULL, Figure, Panel
 from bosphorus.analysis.report.phrases import say
 from bosphorus.analysis.report.study import Study
 from bosphorus.analysis.report.tables.results import Cell, Row, Table
-from bosphorus.analysis.wording import grammar
-from bosphorus.analysis.wording.text import quantity, spread
+from bosphorus.analysis.text import quantity, spread
 from bosphorus.simulator.diagnostics.notices import plural
 
 _MAX_PLOTTED: Final = 60

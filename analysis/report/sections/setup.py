@@ -9,7 +9,7 @@ from typing import Any, Final
 from bosphorus.analysis.metrics.scaling import simulated_model, workers
 from bosphorus.analysis.reading.load import Run, at
 from bosphorus.analysis.report.study import Study
-from bosphorus.analysis.wording.text import count, format_range, join_items
+from bosphorus.analysis.text import count, format_range, join_items
 from bosphorus.simulator.results.assumed import describe_assumed
 
 _MAX_NAMES: Final = 3

@@ -9,15 +9,15 @@ from typing import Final
 
 from markupsafe import Markup
 
-from bosphorus.analysis.arrangement.groups import Group, group
 from bosphorus.analysis.figures import learning
+from bosphorus.analysis.groups import Group, group
 from bosphorus.analysis.metrics import AXES, curve
 from bosphorus.analysis.reading.load import Run
 from bosphorus.analysis.report.figures.panels import FULL, Figure, Mark, Panel, sample
 from bosphorus.analysis.report.phrases import bold, capitalize, message, say, shortlist
 from bosphorus.analysis.report.study import Study, has_stalled
 from bosphorus.analysis.report.tables.results import Cell, Row, Table
-from bosphorus.analysis.wording.text import kind_of, quantity
+from bosphorus.analysis.text import kind_of, quantity
 from bosphorus.simulator.diagnostics.errors import as_sentence
 from bosphorus.simulator.diagnostics.notices import plural
 from bosphorus.simulator.results.measures import curve_label

@@ -10,19 +10,19 @@ from typing import Final
 
 from markupsafe import Markup
 
+from bosphorus.analysis.arrangement import grammar
 from bosphorus.analysis.arrangement.design import Design
-from bosphorus.analysis.arrangement.groups import Group
-from bosphorus.analysis.arrangement.what_if import Effect
+from bosphorus.analysis.controls.what_if import Effect
 from bosphorus.analysis.figures.what_if import Bar, change_bars
+from bosphorus.analysis.groups import Group
+from bosphorus.analysis.metrics.statistics import estimate
 from bosphorus.analysis.ranking.significance import adjust_p_values
-from bosphorus.analysis.ranking.statistics import estimate
 from bosphorus.analysis.ranking.verdict import Verdict, verdicts
 from bosphorus.analysis.report.figures.panels import Figure, Panel
 from bosphorus.analysis.report.phrases import bold, capital, say, shortlist
 from bosphorus.analysis.report.study import SHOWN, Study
 from bosphorus.analysis.report.summary.headline import says_untested
 from bosphorus.analysis.report.tables.results import Cell, Row, Table
-from bosphorus.analysis.wording import grammar
 from bosphorus.simulator.results.measures import SEEDS
 from bosphorus.simulator.results.metric_names import builtin_results
 from bosphorus.simulator.results.what_if import CHANGES

@@ -8,7 +8,8 @@ from typing import Any
 
 from markupsafe import Markup
 
-from bosphorus.analysis.arrangement.groups import Group
+from bosphorus.analysis.arrangement.naming import component_name
+from bosphorus.analysis.groups import Group
 from bosphorus.analysis.metrics.scaling import simulated_model
 from bosphorus.analysis.report.study import Study
 from bosphorus.analysis.report.summary.notes import MAX_ITEMS, variant_names
@@ -21,8 +22,7 @@ from bosphorus.analysis.report.summary.sentence import (
     join_words,
     render,
 )
-from bosphorus.analysis.wording.naming import component_name
-from bosphorus.analysis.wording.text import number
+from bosphorus.analysis.text import number
 
 
 def proxy_notice(study: Study) -> Markup:

@@ -13,7 +13,7 @@ from typing import Final, Literal, NamedTuple
 
 from markupsafe import Markup
 
-from bosphorus.analysis.arrangement.groups import Group
+from bosphorus.analysis.groups import Group
 from bosphorus.analysis.report.phrases import CODE_SPAN, MAX_NAMES, capitalize, list_separators
 
 MAX_WORDS: Final = 35

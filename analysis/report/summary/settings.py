@@ -7,7 +7,7 @@ from itertools import product
 from typing import Final
 
 from bosphorus.analysis.arrangement.design import Design
-from bosphorus.analysis.arrangement.groups import Group
+from bosphorus.analysis.groups import Group
 from bosphorus.analysis.report.study import Study
 from bosphorus.analysis.report.summary.outcomes import subject, where_all
 from bosphorus.analysis.report.summary.sentence import EMPTY, Phrase, compose, join_list, join_words

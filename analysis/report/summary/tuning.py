@@ -9,7 +9,7 @@ from typing import Final
 
 from markupsafe import Markup
 
-from bosphorus.analysis.arrangement.groups import Group
+from bosphorus.analysis.groups import Group
 from bosphorus.analysis.metrics.tuning import can_tune, rate_walk
 from bosphorus.analysis.report.study import Study
 from bosphorus.analysis.report.summary.caveats.relevance import depends_on_learning

@@ -6,7 +6,7 @@ from collections.abc import Iterator
 from typing import Final
 
 from bosphorus.analysis.arrangement.factors import find_unreached_variants
-from bosphorus.analysis.arrangement.groups import plain
+from bosphorus.analysis.groups import plain
 from bosphorus.analysis.metrics.clients import deltas
 from bosphorus.analysis.metrics.dips import RECOVERED
 from bosphorus.analysis.metrics.tuning import rate_walk
@@ -16,8 +16,8 @@ from bosphorus.analysis.report.summary.headline import says_untested
 from bosphorus.analysis.report.tables.columns import RECOVERY
 from bosphorus.analysis.report.tables.results import Table, shown_conditions, shows_epsilon
 from bosphorus.analysis.report.tables.versus import Versus
+from bosphorus.analysis.text import at_delta, format_range, join_items
 from bosphorus.analysis.values.scored_data import mixed_scopes_note, scored_data_note
-from bosphorus.analysis.wording.text import at_delta, format_range, join_items
 from bosphorus.simulator.results.measures import MEASURES, METRICS, SEEDS
 
 RECOVERY_NOTE: Final = (

@@ -7,9 +7,9 @@ from collections.abc import Iterator, Mapping, Sequence
 from pathlib import PureWindowsPath
 from typing import Any, Final
 
-from bosphorus.analysis.arrangement.groups import Group, differences, plain
+from bosphorus.analysis.arrangement.naming import name_values, round_numbers
+from bosphorus.analysis.groups import Group, differences, plain
 from bosphorus.analysis.reading.load import at
-from bosphorus.analysis.wording.naming import name_values, round_numbers
 from bosphorus.simulator.results.graph_names import with_graph_labels
 from bosphorus.simulator.results.stored_paths import map_strings
 

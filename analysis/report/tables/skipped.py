@@ -5,13 +5,13 @@ from __future__ import annotations
 from collections.abc import Iterable, Mapping, Sequence
 from typing import Any, Final
 
+from bosphorus.analysis.arrangement import grammar
 from bosphorus.analysis.arrangement.design import Design
-from bosphorus.analysis.arrangement.groups import Group, setting
+from bosphorus.analysis.groups import Group, setting
 from bosphorus.analysis.ranking.default_metric import latest_comparisons
 from bosphorus.analysis.report.study import Study
 from bosphorus.analysis.report.tables.results import Cell, Row, Table, shown_conditions
 from bosphorus.analysis.report.tables.versus import Place
-from bosphorus.analysis.wording import grammar
 
 MARK: Final = 'too many attackers'
 MAX_NAMED: Final = 4  # cells that the caption names because the table has no place for them

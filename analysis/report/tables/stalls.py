@@ -4,10 +4,10 @@ from __future__ import annotations
 
 from typing import Final
 
+from bosphorus.analysis.arrangement import grammar
 from bosphorus.analysis.arrangement.design import Design
 from bosphorus.analysis.report.study import Study, has_stalled
 from bosphorus.analysis.report.tables.results import Cell, Row, Table
-from bosphorus.analysis.wording import grammar
 
 _STALLED: Final = Cell('stalled')
 _MISSING: Final = Cell('–')

@@ -6,7 +6,7 @@ import re
 from collections.abc import Mapping
 from typing import Any
 
-from bosphorus.analysis.wording.text import number, quantity
+from bosphorus.analysis.text import number, quantity
 
 _SIGN = re.compile(r'log₂|[⌈⌉()+−/]|\d+|[A-Za-zα-ω]')
 _OPENS = re.compile(r'log₂|⌈|\(|\d|[A-Za-zα-ω]')

@@ -6,11 +6,11 @@ from collections.abc import Mapping
 from math import floor, isclose, isfinite, log10
 from typing import NamedTuple
 
-from bosphorus.analysis.arrangement.groups import Group
+from bosphorus.analysis.groups import Group
+from bosphorus.analysis.metrics.statistics import SAME, Contrast, estimate
 from bosphorus.analysis.ranking.default_metric import ROUNDING
 from bosphorus.analysis.ranking.measures import Criterion
 from bosphorus.analysis.ranking.significance import Evidence, seeds_needed
-from bosphorus.analysis.ranking.statistics import SAME, Contrast, estimate
 from bosphorus.analysis.ranking.verdict import (
     Verdict,
     baseline_tests,
@@ -22,7 +22,7 @@ from bosphorus.analysis.report.study import Study
 from bosphorus.analysis.report.summary.answers.learning import CHANCE_MARGIN
 from bosphorus.analysis.report.summary.outcomes import is_at_chance
 from bosphorus.analysis.report.tables.results import Cell
-from bosphorus.analysis.wording.text import number, times
+from bosphorus.analysis.text import number, times
 
 Place = tuple[int, int]
 """The index of a variant, and that of a condition."""

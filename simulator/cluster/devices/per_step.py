@@ -21,7 +21,7 @@ from bosphorus.simulator.cluster.distributions import (
     ValueOrLaw,
     sample_values,
 )
-from bosphorus.simulator.cluster.failures.outages import Names, resolve_nodes
+from bosphorus.simulator.cluster.selectors import Names, resolve_nodes
 from bosphorus.simulator.diagnostics.errors import ScenarioError
 from bosphorus.simulator.registry import LAWS
 from bosphorus.simulator.registry.cluster import StragglerProperties

@@ -1,1 +1,1 @@
-"""Faults of links and devices, churn, and checkpoints to recover from them."""
+"""Inject faults of links and devices, churn, and changes of speed into a cluster."""

@@ -9,13 +9,13 @@ from itertools import count
 from bosphorus.simulator.cluster.cluster import Cluster
 from bosphorus.simulator.cluster.failures.outages import (
     Moment,
-    Names,
     Outage,
     Span,
     Window,
     act,
     devices_in,
 )
+from bosphorus.simulator.cluster.selectors import Names
 from bosphorus.simulator.registry.cluster import FaultProperties
 from bosphorus.simulator.seeds import Seeds
 

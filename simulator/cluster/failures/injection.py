@@ -6,7 +6,7 @@ from collections.abc import Iterable, Mapping
 from typing import TYPE_CHECKING, Any
 
 from bosphorus.simulator.cluster.cluster import Cluster
-from bosphorus.simulator.cluster.failures.round_events import AfterRounds
+from bosphorus.simulator.cluster.health.round_events import AfterRounds
 
 if TYPE_CHECKING:
     from bosphorus.simulator.signatures import Choice

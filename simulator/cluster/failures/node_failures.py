@@ -11,10 +11,10 @@ from typing import Annotated
 from annotated_types import Ge
 
 from bosphorus.simulator.cluster.cluster import Cluster
-from bosphorus.simulator.cluster.failures.absences import Timetable
 from bosphorus.simulator.cluster.failures.availability import read_trace
 from bosphorus.simulator.cluster.failures.device_traces import match_devices
 from bosphorus.simulator.cluster.failures.outages import Outage, Span, call_on_start
+from bosphorus.simulator.cluster.health.absences import Timetable
 from bosphorus.simulator.registry.cluster import FaultProperties
 from bosphorus.simulator.seeds import Seeds
 from bosphorus.simulator.units import InputFile, Seconds

@@ -9,14 +9,14 @@ from itertools import pairwise
 from typing import Annotated, Any, TypeAlias
 
 import numpy as np
-from annotated_types import Ge, Gt, MinLen
+from annotated_types import Ge, Gt
 from simpy.events import Event
 
 from bosphorus.simulator.cluster.cluster import Cluster
-from bosphorus.simulator.cluster.failures.absences import Timetable
-from bosphorus.simulator.cluster.failures.permanence import Crash, Pause, Target, is_in_order
-from bosphorus.simulator.cluster.failures.round_events import AfterRounds, TimeOrRounds
-from bosphorus.simulator.cluster.selectors import links_named, nodes_named
+from bosphorus.simulator.cluster.health.absences import Timetable
+from bosphorus.simulator.cluster.health.permanence import Crash, Pause, Target, is_in_order
+from bosphorus.simulator.cluster.health.round_events import AfterRounds, TimeOrRounds
+from bosphorus.simulator.cluster.selectors import Names, links_named, resolve_nodes
 from bosphorus.simulator.diagnostics.notices import warn
 from bosphorus.simulator.seeds import Seeds
 from bosphorus.simulator.signatures.describe import TypeLabel
@@ -27,7 +27,7 @@ FaultTime: TypeAlias = Annotated[
     float | AfterRounds, TimeOrRounds(), TypeLabel("time such as '5 s', or '20 rounds'")
 ]
 Span: TypeAlias = Annotated[Seconds, Gt(0)]
-Names: TypeAlias = str | int | Annotated[list[str | int], MinLen(1)]
+
 Window: TypeAlias = tuple[float, float]
 
 
@@ -300,12 +300,6 @@ def links_in(cluster: Cluster, names: Names) -> list[int]:
 def devices_in(cluster: Cluster, names: Names) -> list[int]:
     """Resolve device selectors such as ``0..7`` to a sorted list of devices."""
     return resolve_nodes(names, cluster.network.hosts, 'device')
-
-
-def resolve_nodes(names: Names, nodes: int, what: str) -> list[int]:
-    """Resolve node selectors such as ``0..7`` to a sorted list of nodes."""
-    selectors = names if isinstance(names, list) else [names]
-    return sorted({int(k) for name in selectors for k in nodes_named(str(name), nodes, what)})
 
 
 def check_times(

@@ -10,9 +10,9 @@ from __future__ import annotations
 
 import numpy as np
 
-from bosphorus.simulator.cluster.engine.state import TICKS
 from bosphorus.simulator.cluster.kernel.arrays import cells_of, links_of, path_of
 from bosphorus.simulator.cluster.kernel.constants import ZERO, inner
+from bosphorus.simulator.cluster.kernel.state import TICKS
 
 MAX_TICKS = 1e300  # keeps an absurd time from overflowing into an invalid bin
 

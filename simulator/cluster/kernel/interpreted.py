@@ -14,7 +14,7 @@ from typing import Any
 import numpy as np
 from numpy.typing import NDArray
 
-from bosphorus.simulator.cluster.engine.state import ARRAYS, WORLD
+from bosphorus.simulator.cluster.kernel.state import ARRAYS, WORLD
 
 
 class _View:

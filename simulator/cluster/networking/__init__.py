@@ -1,1 +1,1 @@
-"""Links, routes, TCP, and messages with retransmission."""
+"""The links, shortest routes and TCP settings of a network, without a clock."""

@@ -8,9 +8,9 @@ from typing import Any
 import numpy as np
 from numpy.typing import ArrayLike, NDArray
 
-from bosphorus.simulator.cluster.engine.state import ARC, ROUTE, SEARCH, TREE
 from bosphorus.simulator.cluster.kernel import paths
 from bosphorus.simulator.cluster.kernel.constants import NONE
+from bosphorus.simulator.cluster.kernel.state import ARC, ROUTE, SEARCH, TREE
 from bosphorus.simulator.cluster.networking.network import Integers, Network, Routing
 
 _HOPS = 1024  # number of hops that cost as much as one unit of latency

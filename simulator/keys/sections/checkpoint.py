@@ -6,7 +6,7 @@ from typing import Annotated, Literal
 
 from annotated_types import Ge, Gt, Le
 
-from bosphorus.simulator.cluster.failures.checkpointing import Checkpointing
+from bosphorus.simulator.cluster.health.checkpointing import Checkpointing
 from bosphorus.simulator.diagnostics.errors import QuantityError
 from bosphorus.simulator.diagnostics.messages import mismatch
 from bosphorus.simulator.keys.sections.base import Section

@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Callable, Mapping
 from typing import Any
 
-from bosphorus.simulator.cluster.networking.tcp_warmup import WARMUP_CALLS
+from bosphorus.simulator.cluster.engine.tcp_warmup import WARMUP_CALLS
 from bosphorus.simulator.diagnostics.messages import no_effect
 from bosphorus.simulator.diagnostics.notices import warn
 from bosphorus.simulator.registry import KINDS, TrainingProperties

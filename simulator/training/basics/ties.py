@@ -9,7 +9,7 @@ from __future__ import annotations
 from collections import defaultdict
 
 from bosphorus.simulator.cluster.cluster import Cluster
-from bosphorus.simulator.cluster.networking.transport import Envelope
+from bosphorus.simulator.cluster.transport import Envelope
 
 Wakeup = tuple[int, int]  # a task of the fabric, and the reason for waking
 

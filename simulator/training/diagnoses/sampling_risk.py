@@ -14,7 +14,7 @@ from bosphorus.simulator.learning.arrays import Integers
 from bosphorus.simulator.signatures import Choice
 from bosphorus.simulator.training.diagnoses.tolerance import claims_tolerance
 from bosphorus.simulator.training.measurement.counters import Population
-from bosphorus.simulator.training.runtime.combine.byzantine_inputs import (
+from bosphorus.simulator.training.runtime.aggregation.byzantine_inputs import (
     ByzantineInputs,
     InputCount,
     exceeds_tolerance,

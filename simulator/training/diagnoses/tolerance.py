@@ -11,7 +11,7 @@ from bosphorus.simulator.diagnostics.messages import Diagnostic
 from bosphorus.simulator.robust.aggregation.advice import RISK, advise_f, advise_inner_rule
 from bosphorus.simulator.robust.aggregation.application import weakest_rule
 from bosphorus.simulator.signatures import Choice
-from bosphorus.simulator.training.runtime.combine.byzantine_inputs import (
+from bosphorus.simulator.training.runtime.aggregation.byzantine_inputs import (
     ByzantineInputs,
     CountsByNode,
     InputCount,

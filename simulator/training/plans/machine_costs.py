@@ -8,7 +8,7 @@ from functools import partial
 from bosphorus.simulator.training.basics.work import Work
 from bosphorus.simulator.training.experiment import Experiment
 from bosphorus.simulator.training.nodes.state import NodeState
-from bosphorus.simulator.training.runtime.compute.costs import ComputeCosts
+from bosphorus.simulator.training.runtime.costs.costs import ComputeCosts
 
 
 class MachineCosts(ComputeCosts):

@@ -9,8 +9,8 @@ from pathlib import Path
 from typing import NamedTuple
 
 import bosphorus
-from bosphorus.analysis.arrangement.groups import group
 from bosphorus.analysis.causes.limits import limited_by, pace
+from bosphorus.analysis.groups import group
 from bosphorus.analysis.reading.load import load
 from bosphorus.analysis.report.study import Study
 from bosphorus.analysis.report.summary.causes.cause import cause_sentence

@@ -21,7 +21,7 @@ from bosphorus.analysis.report.render.page import brief, content
 from bosphorus.analysis.report.study import Study
 from bosphorus.analysis.report.summary.causes.cause import cause_sentence
 from bosphorus.analysis.report.summary.headline import headline
-from bosphorus.analysis.values.totals import totals
+from bosphorus.analysis.totals import totals
 from bosphorus.plugin import RoundOptions, Server, algorithm, federated
 from tests.analysis.report.sentences import disagreements
 

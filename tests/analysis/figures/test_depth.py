@@ -5,11 +5,11 @@ from __future__ import annotations
 import numpy as np
 import pytest
 
-from bosphorus.analysis.arrangement.groups import group
 from bosphorus.analysis.figures import front
 from bosphorus.analysis.figures.marks import metadata
 from bosphorus.analysis.figures.staleness import staleness_shares
 from bosphorus.analysis.figures.style import panel
+from bosphorus.analysis.groups import group
 from bosphorus.analysis.metrics import costs
 from bosphorus.analysis.reading.load import load
 

@@ -9,7 +9,6 @@ import pytest
 from matplotlib.figure import Figure
 
 from bosphorus.analysis.arrangement.design import arrange
-from bosphorus.analysis.arrangement.groups import group
 from bosphorus.analysis.figures import (
     activity_bars,
     along,
@@ -22,6 +21,7 @@ from bosphorus.analysis.figures import (
 from bosphorus.analysis.figures.activity import LANES, lanes
 from bosphorus.analysis.figures.style import look, panel, use_report_style
 from bosphorus.analysis.figures.svg import inline
+from bosphorus.analysis.groups import group
 from bosphorus.analysis.ranking.measures import Criterion
 from bosphorus.analysis.reading.load import load, read_run
 

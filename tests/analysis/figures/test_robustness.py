@@ -6,11 +6,11 @@ import numpy as np
 import pandas as pd
 import pytest
 
-from bosphorus.analysis.arrangement.groups import group
 from bosphorus.analysis.figures import heat_map
 from bosphorus.analysis.figures.byzantine import directions
 from bosphorus.analysis.figures.measured import heat_map_size
 from bosphorus.analysis.figures.style import panel
+from bosphorus.analysis.groups import group
 from bosphorus.analysis.reading.load import read_run
 
 

@@ -9,8 +9,8 @@ import numpy as np
 import pandas as pd
 import pytest
 
-from bosphorus.analysis.arrangement.groups import group
 from bosphorus.analysis.causes.split import split_rounds
+from bosphorus.analysis.groups import group
 from bosphorus.analysis.metrics import (
     activity_shares,
     area,

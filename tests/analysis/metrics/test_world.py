@@ -7,7 +7,7 @@ import pytest
 from hypothesis import given, settings
 from hypothesis import strategies as st
 
-from bosphorus.analysis.arrangement.groups import group
+from bosphorus.analysis.groups import group
 from bosphorus.analysis.metrics import (
     activity_seconds,
     activity_shares,

@@ -6,8 +6,8 @@ import numpy as np
 import pytest
 from PIL import Image, ImageSequence
 
-from bosphorus.analysis.arrangement.groups import group
 from bosphorus.analysis.figures.style import ACTIVITY_COLOURS, VARIANT_COLOURS
+from bosphorus.analysis.groups import group
 from bosphorus.analysis.player.animation import _Renderer, write_animation
 from bosphorus.analysis.reading.load import load
 from bosphorus.simulator.diagnostics.errors import RunFolderError

@@ -5,9 +5,9 @@ import re
 import pytest
 
 import bosphorus
-from bosphorus.analysis.arrangement.groups import group
-from bosphorus.analysis.player import write
+from bosphorus.analysis.groups import group
 from bosphorus.analysis.reading.load import load
+from bosphorus.analysis.report.render.player import write
 
 pytestmark = pytest.mark.browser
 

@@ -8,11 +8,11 @@ import numpy as np
 import pytest
 
 import bosphorus
-from bosphorus.analysis.arrangement.groups import group
+from bosphorus.analysis.groups import group
 from bosphorus.analysis.metrics import round_ends
-from bosphorus.analysis.player import write
 from bosphorus.analysis.player.scene import NODES, ROUNDS, end_of, scene
 from bosphorus.analysis.reading.load import load, read_run
+from bosphorus.analysis.report.render.player import write
 from bosphorus.simulator.diagnostics.errors import RunFolderError
 
 PLENTY = 10**9

@@ -7,9 +7,9 @@ import pytest
 from click.testing import CliRunner
 
 import bosphorus
-from bosphorus.analysis.arrangement.groups import group
+from bosphorus.analysis.groups import group
 from bosphorus.analysis.metrics import round_ends
-from bosphorus.analysis.player import write
+from bosphorus.analysis.report.render.player import write
 from bosphorus.simulator.cli import main
 
 pytestmark = [pytest.mark.browser, pytest.mark.slow]

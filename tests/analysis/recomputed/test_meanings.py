@@ -7,8 +7,8 @@ import pandas as pd
 import pytest
 
 import bosphorus
-from bosphorus.analysis.arrangement.groups import group
 from bosphorus.analysis.causes.split import split_rounds
+from bosphorus.analysis.groups import group
 from bosphorus.analysis.metrics.activity import activity_seconds, timeline
 from bosphorus.analysis.ranking.measures import Criterion
 from bosphorus.analysis.values.run_values import bounds_of, value_of

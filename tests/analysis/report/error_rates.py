@@ -14,7 +14,7 @@ import numpy as np
 import pandas as pd
 
 from bosphorus.analysis.arrangement.design import Condition, Design
-from bosphorus.analysis.arrangement.groups import Group
+from bosphorus.analysis.groups import Group
 from bosphorus.analysis.metrics.curves import curve
 from bosphorus.analysis.ranking.verdict import verdicts
 from bosphorus.analysis.report.study import Study

@@ -5,12 +5,12 @@ from itertools import product
 
 import pytest
 
+from bosphorus.analysis.arrangement import grammar
 from bosphorus.analysis.reading.load import load
 from bosphorus.analysis.report.study import Study
 from bosphorus.analysis.report.summary.headline import headline
 from bosphorus.analysis.report.tables.main import main_table
 from bosphorus.analysis.report.tables.results import answers
-from bosphorus.analysis.wording import grammar
 
 KEYS = {'training.diloco.steps': '{} steps', 'learning.optimizer.sgd.lr': 'learning rate {}'}
 

@@ -14,7 +14,7 @@ import numpy as np
 import pytest
 
 import bosphorus
-from bosphorus.analysis.arrangement.groups import group
+from bosphorus.analysis.groups import group
 from bosphorus.analysis.metrics import curve
 from bosphorus.analysis.report.remarks import REMARKS, Place, Premise, caveat_line, notes
 from bosphorus.analysis.report.study import Study

@@ -16,11 +16,11 @@ from random import Random
 import pytest
 
 import bosphorus
+from bosphorus.analysis.arrangement import grammar
 from bosphorus.analysis.reading.load import load
 from bosphorus.analysis.report.study import Study
 from bosphorus.analysis.report.summary.headline import headline
 from bosphorus.analysis.report.tables.results import answers
-from bosphorus.analysis.wording import grammar
 from bosphorus.simulator.registry import CATALOGUES
 from tests.analysis.same_study.component_sweeps import (
     ATTACKED,

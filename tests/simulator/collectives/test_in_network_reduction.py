@@ -6,10 +6,10 @@ import networkx as nx
 import pytest
 
 import bosphorus
-from bosphorus.analysis import player
-from bosphorus.analysis.arrangement.groups import group
 from bosphorus.analysis.export.timeline import LINKS, events
 from bosphorus.analysis.figures.activity import timeline_messages
+from bosphorus.analysis.groups import group
+from bosphorus.analysis.report.render import player
 
 pytestmark = [pytest.mark.slow, pytest.mark.filterwarnings('error::bosphorus.BosphorusWarning')]
 

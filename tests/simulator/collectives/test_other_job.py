@@ -6,9 +6,9 @@ from tempfile import mkdtemp
 import pytest
 
 import bosphorus
-from bosphorus.analysis.arrangement.groups import group
 from bosphorus.analysis.causes.limits import limited_by
 from bosphorus.analysis.causes.split import split_rounds
+from bosphorus.analysis.groups import group
 from bosphorus.plugin import algorithm
 from bosphorus.simulator.scenario import load_text
 from tests.simulator.collectives.test_in_network_reduction import LEARNING

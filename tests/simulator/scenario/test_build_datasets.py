@@ -14,7 +14,7 @@ from bosphorus.simulator.registry import OPERATION_GRAPHS, RULES
 from bosphorus.simulator.registry.learning import DATA
 from bosphorus.simulator.registry.plugins import use_plugins
 from bosphorus.simulator.training.algorithms.workloads.placement import _operations
-from bosphorus.simulator.training.runtime.combine.rules import takes_context
+from bosphorus.simulator.training.runtime.aggregation.rules import takes_context
 
 
 @pytest.mark.parametrize(('options', 'shared'), [({}, True), ({'shuffled': True}, False)])

@@ -6,8 +6,8 @@ import pytest
 from click.testing import CliRunner
 
 import bosphorus
-from bosphorus.analysis.arrangement.groups import group
 from bosphorus.analysis.compare import compare
+from bosphorus.analysis.groups import group
 from bosphorus.analysis.reading.load import load
 from bosphorus.analysis.report.remarks import notice_lines
 from bosphorus.analysis.report.study import Study

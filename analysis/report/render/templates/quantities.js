@@ -1,5 +1,5 @@
 'use strict';
-// Number formatting; mirrors analysis/wording/text.py.
+// Number formatting; mirrors analysis/text.py.
 const UNITS = { seconds: 's', bytes: 'B', bytes_per_second: 'b/s', bus_bandwidth: 'B/s',
   flops_per_second: 'flop/s' };
 const PREFIXES = [[1e15, 'P'], [1e12, 'T'], [1e9, 'G'], [1e6, 'M'], [1e3, 'k'], [1, ''],

@@ -6,7 +6,7 @@ from collections.abc import Iterable, Sequence
 from typing import Final
 
 from bosphorus.analysis.arrangement.factors import topic_of
-from bosphorus.analysis.arrangement.groups import Group, differences
+from bosphorus.analysis.groups import Group, differences
 from bosphorus.analysis.ranking.budget import budget_ratios, is_final_value, work_ratio, work_unit
 from bosphorus.analysis.report.study import Study
 from bosphorus.analysis.report.summary.answer import Answer
@@ -26,8 +26,8 @@ from bosphorus.analysis.report.summary.outcomes import (
 )
 from bosphorus.analysis.report.summary.sentence import EMPTY, Phrase, compose, join_list, join_words
 from bosphorus.analysis.report.summary.settings import find_cells
+from bosphorus.analysis.text import quantity, times
 from bosphorus.analysis.values.endings import ending
-from bosphorus.analysis.wording.text import quantity, times
 
 _COSTLIER: Final = 1.5  # ratio of time or traffic from which it decides between tied scores
 

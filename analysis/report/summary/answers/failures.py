@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Iterable, Mapping, Sequence
 from typing import Final
 
-from bosphorus.analysis.arrangement.groups import Group
+from bosphorus.analysis.groups import Group
 from bosphorus.analysis.report.study import Study
 from bosphorus.analysis.report.summary.answers.learning import AT_CHANCE, Failure, Learning
 from bosphorus.analysis.report.summary.answers.ranking import about_training
@@ -18,7 +18,7 @@ from bosphorus.analysis.report.summary.sentence import (
     join_words,
 )
 from bosphorus.analysis.report.summary.settings import Cell
-from bosphorus.analysis.wording.text import join_items
+from bosphorus.analysis.text import join_items
 
 _MAX_CLAUSES: Final = 3
 

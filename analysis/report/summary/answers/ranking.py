@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Sequence
 from itertools import combinations
 
-from bosphorus.analysis.arrangement.groups import Group, differences
+from bosphorus.analysis.groups import Group, differences
 from bosphorus.analysis.ranking.budget import common_budget, is_cost, is_final_value
 from bosphorus.analysis.ranking.measures import Criterion
 from bosphorus.analysis.ranking.significance import adjust_p_values
@@ -28,7 +28,7 @@ from bosphorus.analysis.report.summary.sentence import (
     join_few,
     join_list,
 )
-from bosphorus.analysis.wording.text import quantity
+from bosphorus.analysis.text import quantity
 
 
 def ranking(study: Study, groups: Sequence[Group]) -> Answer:

@@ -7,8 +7,8 @@ from math import isclose
 from statistics import fmean
 from typing import Final
 
-from bosphorus.analysis.arrangement.groups import Group
 from bosphorus.analysis.causes.plans import VISIBLE, Breakdown, break_down
+from bosphorus.analysis.groups import Group
 from bosphorus.analysis.metrics.scaling import gpus_per_worker
 from bosphorus.analysis.ranking.measures import Criterion
 from bosphorus.analysis.report.summary.outcomes import SAME_TIME, Comparison
@@ -17,7 +17,7 @@ from bosphorus.analysis.report.summary.sentence import (
     compose,
     join_list,
 )
-from bosphorus.analysis.wording.text import quantity, share
+from bosphorus.analysis.text import quantity, share
 
 _LARGE: Final = 0.45  # of the gap, for the named parts: a third, and a margin for hidden parts
 _USEFUL: Final = ('compute', 'kept')

@@ -13,7 +13,6 @@ from typing import Final
 import numpy as np
 import pandas as pd
 
-from bosphorus.analysis.arrangement.groups import Group
 from bosphorus.analysis.causes.places import describe_cause
 from bosphorus.analysis.causes.selection import bottlenecks, costly_part, main_causes
 from bosphorus.analysis.causes.split import Split, format_count, reaches_target, split_rounds
@@ -24,17 +23,18 @@ from bosphorus.analysis.causes.work import (
     is_due_to_work,
     work_ratio,
 )
+from bosphorus.analysis.groups import Group
 from bosphorus.analysis.metrics.curves import curve, round_ends
+from bosphorus.analysis.metrics.statistics import student_p_value
 from bosphorus.analysis.ranking.measures import Criterion
 from bosphorus.analysis.ranking.significance import ALPHA
-from bosphorus.analysis.ranking.statistics import student_p_value
 from bosphorus.analysis.report.summary.outcomes import SAME_TIME, Comparison, leads
 from bosphorus.analysis.report.summary.sentence import (
     EMPTY,
     Phrase,
     compose,
 )
-from bosphorus.analysis.wording.text import count, quantity, times
+from bosphorus.analysis.text import count, quantity, times
 from bosphorus.simulator.results.measures import SEEDS
 
 _VISIBLE_BUBBLE: Final = 0.1  # of a round

@@ -5,8 +5,8 @@ from __future__ import annotations
 from collections.abc import Iterator, Sequence
 from typing import Final
 
-from bosphorus.analysis.arrangement.attack_controls import ControlPair, Scores
-from bosphorus.analysis.arrangement.controls import NO_ATTACK
+from bosphorus.analysis.controls.attack_controls import ControlPair, Scores
+from bosphorus.analysis.controls.controls import NO_ATTACK
 from bosphorus.analysis.metrics.classes import has_backdoor, is_targeted
 from bosphorus.analysis.metrics.robustness import attacking_roles, byzantine
 from bosphorus.analysis.reading.load import Run, at

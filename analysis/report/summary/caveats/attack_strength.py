@@ -6,7 +6,7 @@ from collections import defaultdict
 from collections.abc import Iterator, Sequence
 from typing import Final, NamedTuple
 
-from bosphorus.analysis.arrangement.groups import Group, differences
+from bosphorus.analysis.groups import Group, differences
 from bosphorus.analysis.metrics.robustness import attacked_vectors
 from bosphorus.analysis.report.study import Study
 from bosphorus.analysis.report.summary.caveats.relevance import depends_on_learning

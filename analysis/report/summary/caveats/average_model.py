@@ -7,11 +7,11 @@ from functools import partial
 from math import inf, isfinite
 from typing import Final
 
-from bosphorus.analysis.arrangement.groups import Group
+from bosphorus.analysis.groups import Group
 from bosphorus.analysis.metrics.curves import curve
+from bosphorus.analysis.metrics.statistics import mean_of
 from bosphorus.analysis.ranking.measures import Criterion
 from bosphorus.analysis.ranking.significance import paired_test
-from bosphorus.analysis.ranking.statistics import mean_of
 from bosphorus.analysis.reading.load import Run
 from bosphorus.analysis.report.study import Study
 from bosphorus.analysis.report.summary.outcomes import (

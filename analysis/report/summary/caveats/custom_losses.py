@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Iterator, Sequence
 from typing import Final
 
-from bosphorus.analysis.arrangement.groups import Group
+from bosphorus.analysis.groups import Group
 from bosphorus.analysis.reading.load import at
 from bosphorus.analysis.report.study import Study
 from bosphorus.analysis.report.summary.outcomes import Comparison, leads_and_ties

@@ -8,9 +8,9 @@ from bosphorus.analysis.reading.load import Run
 from bosphorus.analysis.report.study import Study
 from bosphorus.analysis.report.summary.outcomes import variant_labels
 from bosphorus.analysis.report.summary.sentence import EMPTY, Phrase, compose, join_few
+from bosphorus.analysis.text import number
 from bosphorus.analysis.values.endings import stop_target
 from bosphorus.analysis.values.run_values import run_target
-from bosphorus.analysis.wording.text import number
 from bosphorus.simulator.results.metric_names import builtin_results
 
 _ACCURACIES = ('test_accuracy', 'average_model_accuracy')

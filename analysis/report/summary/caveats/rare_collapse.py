@@ -7,7 +7,7 @@ from math import ceil, log
 from statistics import fmean
 from typing import Final
 
-from bosphorus.analysis.arrangement.groups import Group
+from bosphorus.analysis.groups import Group
 from bosphorus.analysis.metrics.robustness import promises
 from bosphorus.analysis.ranking.significance import ALPHA, MAX_SEEDS
 from bosphorus.analysis.report.study import Study

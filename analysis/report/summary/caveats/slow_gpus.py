@@ -5,8 +5,8 @@ from __future__ import annotations
 from statistics import fmean
 from typing import Final
 
-from bosphorus.analysis.arrangement.groups import Group
 from bosphorus.analysis.causes.plans import VISIBLE, break_down_step
+from bosphorus.analysis.groups import Group
 from bosphorus.analysis.metrics.activity import hosts_with_role
 from bosphorus.analysis.report.study import Study
 from bosphorus.analysis.report.summary.notes import scope_suffix

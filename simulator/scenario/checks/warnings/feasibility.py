@@ -6,7 +6,7 @@ from collections.abc import Iterator
 from contextlib import suppress
 
 from bosphorus.simulator.assembly.adversary import configured_roles, roles_of
-from bosphorus.simulator.cluster.failures.outages import resolve_nodes
+from bosphorus.simulator.cluster.selectors import resolve_nodes
 from bosphorus.simulator.diagnostics.errors import ScenarioError
 from bosphorus.simulator.diagnostics.notices import warn
 from bosphorus.simulator.keys.schema import WORKER_ROLES, Scenario

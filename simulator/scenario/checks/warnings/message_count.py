@@ -9,7 +9,7 @@ from numbers import Real
 
 from bosphorus.simulator.assembly.predictions import closed_forms
 from bosphorus.simulator.assembly.skipping import obstacle_to_skipping
-from bosphorus.simulator.cluster.failures.round_events import AfterRounds
+from bosphorus.simulator.cluster.health.round_events import AfterRounds
 from bosphorus.simulator.collectives.other_job import ring_flows
 from bosphorus.simulator.diagnostics.errors import AlgorithmError, as_sentence
 from bosphorus.simulator.diagnostics.notices import warn

@@ -19,7 +19,7 @@ from bosphorus.simulator.training.algorithms.federated.server import Server
 from bosphorus.simulator.training.basics.footprint.memory import algorithm_state
 from bosphorus.simulator.training.basics.run_info import RunInfo
 from bosphorus.simulator.training.runtime import Node, Steps
-from bosphorus.simulator.training.runtime.execution.backlog import settle_after_round
+from bosphorus.simulator.training.runtime.compute.backlog import settle_after_round
 
 
 @dataclass(frozen=True, kw_only=True)

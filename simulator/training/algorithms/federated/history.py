@@ -14,7 +14,7 @@ from bosphorus.simulator.learning.arrays import Floats, Integers, freeze_array
 from bosphorus.simulator.training.algorithms.federated.options import ClientOptions
 from bosphorus.simulator.training.lazy.vectors import Contribution, pending_results
 from bosphorus.simulator.training.runtime import Message, Node, Vector
-from bosphorus.simulator.training.runtime.compute.costs import fixed_flops
+from bosphorus.simulator.training.runtime.costs.costs import fixed_flops
 from bosphorus.simulator.training.runtime.node import experiment_of
 
 

@@ -14,13 +14,13 @@ from annotated_types import Ge, Gt, Le
 from bosphorus.simulator.cluster.cluster import Cluster
 from bosphorus.simulator.cluster.devices.profile import DeviceProfile
 from bosphorus.simulator.cluster.devices.stragglers import has_delay
-from bosphorus.simulator.cluster.networking.network import Network
-from bosphorus.simulator.cluster.networking.tcp_warmup import (
+from bosphorus.simulator.cluster.engine.tcp_warmup import (
     WARMUP_CALLS,
     adopt_connections,
     settle_windows,
     window_state,
 )
+from bosphorus.simulator.cluster.networking.network import Network
 from bosphorus.simulator.collectives import (
     Schedule,
     Streamed,

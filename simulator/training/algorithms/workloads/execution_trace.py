@@ -13,7 +13,7 @@ from numpy.typing import NDArray
 from simpy.events import Event
 
 from bosphorus.simulator.cluster.cluster import Devices
-from bosphorus.simulator.cluster.networking.transport import Transport
+from bosphorus.simulator.cluster.transport import Transport
 from bosphorus.simulator.collectives import Schedule, chunk_sizes
 from bosphorus.simulator.collectives.timed import Group
 from bosphorus.simulator.placement.chakra.ranks import GroupCall, RankPlan, read_ranks

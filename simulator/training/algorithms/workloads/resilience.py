@@ -20,7 +20,7 @@ from bosphorus.simulator.robust.resilience import Moments, replace_byzantine_row
 from bosphorus.simulator.signatures import Choice
 from bosphorus.simulator.training.basics.run_info import RunInfo
 from bosphorus.simulator.training.experiment import Experiment
-from bosphorus.simulator.training.runtime.combine.rules import Rule
+from bosphorus.simulator.training.runtime.aggregation.rules import Rule
 
 GRADIENT_BATCH_SIZE = 1024  # batch size for computing the full gradient
 

@@ -11,7 +11,7 @@ from typing import Any, TypeAlias
 
 from bosphorus.simulator.cluster.cluster import Cluster
 from bosphorus.simulator.cluster.devices.stragglers import Straggler
-from bosphorus.simulator.cluster.networking.transport import Envelope
+from bosphorus.simulator.cluster.transport import Envelope
 from bosphorus.simulator.placement.chakra.ranks import Transfer
 
 Callback: TypeAlias = Callable[[], None]

@@ -18,7 +18,7 @@ from numpy.typing import NDArray
 
 from bosphorus.simulator.cluster.cluster import Cluster, Devices, LinkSettings
 from bosphorus.simulator.cluster.failures.outages import Outage, links_of_device
-from bosphorus.simulator.cluster.failures.permanence import Crash
+from bosphorus.simulator.cluster.health.permanence import Crash
 from bosphorus.simulator.cluster.networking.network import Network, find_machines
 from bosphorus.simulator.cluster.networking.tcp import TcpModel
 from bosphorus.simulator.learning.arrays import Floats

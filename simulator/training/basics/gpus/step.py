@@ -11,8 +11,8 @@ from bosphorus.simulator.cluster.cluster import LinkSettings
 from bosphorus.simulator.cluster.devices.profile import DeviceProfile
 from bosphorus.simulator.cluster.engine.fabric import Fabric
 from bosphorus.simulator.cluster.engine.task_times import Rows
+from bosphorus.simulator.cluster.engine.tcp_summary import tcp_limits
 from bosphorus.simulator.cluster.networking.network import Network
-from bosphorus.simulator.cluster.networking.tcp_summary import tcp_limits
 from bosphorus.simulator.learning.arrays import Floats
 from bosphorus.simulator.learning.profiles.architecture import Architecture
 from bosphorus.simulator.training.basics.gpus.gpu_memory import GpuMemory, peak_memory

@@ -18,15 +18,15 @@ TRUSTED = frozenset({
     f'{_TRAINING}.measurement.scores.assigned.AssignedModels',
     f'{_TRAINING}.measurement.scores.attack_success.AttackSuccess',
     f'{_TRAINING}.measurement.scores.client_results.ClientResults',
-    f'{_TRAINING}.runtime.combine.rule_inputs.RuleInputs',
+    f'{_TRAINING}.runtime.aggregation.rule_inputs.RuleInputs',
     f'{_TRAINING}.runtime.compute.inspection.Inspection',
     f'{_TRAINING}.runtime.compute.modules.NodeModules',
-    f'{_TRAINING}.runtime.compute.recounts.Recounts',
+    f'{_TRAINING}.runtime.costs.recounts.Recounts',
     # Holders of the results of earlier steps, whose order and inputs are in the checksum.
     f'{_LEARNING}.torch_backend.preparation.flops.meter.Meter',
     f'{_LEARNING}.torch_backend.optimizers.missing_gradients.OptionalGradients',
     f'{_TRAINING}.basics.journal.state.State',
     f'{_TRAINING}.measurement.progress.evaluations.Snapshot',
     f'{_TRAINING}.measurement.scores.trainable.TrainableMetrics',
-    f'{_TRAINING}.runtime.combine.aggregation.Aggregation',
+    f'{_TRAINING}.runtime.aggregation.aggregation.Aggregation',
 })  # fmt: skip

@@ -12,9 +12,9 @@ from typing import NamedTuple
 
 import numpy as np
 
+from bosphorus.simulator.cluster.engine.tcp_warmup import settle_windows
 from bosphorus.simulator.cluster.networking.network import Messaging
 from bosphorus.simulator.cluster.networking.tcp import PAYLOAD_FRACTION
-from bosphorus.simulator.cluster.networking.tcp_warmup import settle_windows
 from bosphorus.simulator.learning.arrays import Floats, Integers
 from bosphorus.simulator.training.basics.run_info import RunInfo
 

@@ -7,7 +7,7 @@ from typing import NamedTuple
 
 import numpy as np
 
-from bosphorus.simulator.cluster.networking.tcp_warmup import WARMUP_CALLS, settle_windows
+from bosphorus.simulator.cluster.engine.tcp_warmup import WARMUP_CALLS, settle_windows
 from bosphorus.simulator.diagnostics.messages import Diagnostic
 from bosphorus.simulator.diagnostics.notices import warn
 from bosphorus.simulator.learning.arrays import Floats

@@ -8,7 +8,7 @@ from typing import TYPE_CHECKING, Any
 import numpy as np
 from numpy.typing import NDArray
 
-from bosphorus.simulator.cluster.networking.transport import downloaded_bytes, uploaded_bytes
+from bosphorus.simulator.cluster.transport import downloaded_bytes, uploaded_bytes
 from bosphorus.simulator.learning.arrays import DIVERGENCE, Floats
 from bosphorus.simulator.learning.layout import checkpoint
 from bosphorus.simulator.learning.scores.probe import sample_training_set

@@ -16,7 +16,7 @@ import simpy
 from numpy.typing import NDArray
 
 from bosphorus.simulator.cluster.cluster import Cluster
-from bosphorus.simulator.cluster.networking.transport import uploaded_bytes
+from bosphorus.simulator.cluster.transport import uploaded_bytes
 from bosphorus.simulator.diagnostics.errors import StalledError
 from bosphorus.simulator.learning import Learning
 from bosphorus.simulator.learning.arrays import Floats

@@ -8,7 +8,7 @@ from dataclasses import dataclass
 from operator import attrgetter
 from typing import TYPE_CHECKING, Any, Literal
 
-from bosphorus.simulator.cluster.networking.transport import Envelope, uncarried_bytes
+from bosphorus.simulator.cluster.transport import Envelope, uncarried_bytes
 from bosphorus.simulator.training.lazy.vectors import Contribution
 from bosphorus.simulator.training.measurement.monitors import Monitor
 

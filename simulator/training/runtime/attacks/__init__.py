@@ -1,1 +1,1 @@
-"""Apply the adversary's attacks to vector values, message timing and collectives."""
+"""Apply the adversary's attacks to vector values and collectives."""

@@ -12,7 +12,7 @@ from bosphorus.simulator.diagnostics.messages import Diagnostic
 from bosphorus.simulator.diagnostics.notices import warn
 from bosphorus.simulator.training.basics.adversary import field_name
 from bosphorus.simulator.training.lazy.vectors import Vector
-from bosphorus.simulator.training.runtime.messaging.containers import holds_float_arrays
+from bosphorus.simulator.training.runtime.containers import holds_float_arrays
 
 MAX_METADATA_ENTRIES = 128  # such as a hash or label counts, which can outweigh a tiny model
 MAX_INDEX_ENTRIES = 8  # the coordinates or bytes of one index

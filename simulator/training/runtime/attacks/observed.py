@@ -8,8 +8,8 @@ from typing import Any, NamedTuple, TypeAlias
 
 from bosphorus.simulator.training.lazy.vectors import Vector
 from bosphorus.simulator.training.nodes.state import NodeState
-from bosphorus.simulator.training.runtime.combine.input_log import Intake, Source
-from bosphorus.simulator.training.runtime.messaging.neighbors import Neighbors
+from bosphorus.simulator.training.runtime.aggregation.input_log import Intake, Source
+from bosphorus.simulator.training.runtime.neighbors import Neighbors
 
 REMEMBERED_ROUNDS = 3  # per node
 NO_RECEIVERS = 0, frozenset[int]()  # the round and receivers of a node that has sent nothing

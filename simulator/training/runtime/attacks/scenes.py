@@ -14,16 +14,16 @@ from bosphorus.simulator.training.basics.journal.state import State
 from bosphorus.simulator.training.lazy.vectors import NOT_A_SLICE, Vector
 from bosphorus.simulator.training.nodes.messages import Message, message_payload
 from bosphorus.simulator.training.nodes.state import NodeState
+from bosphorus.simulator.training.runtime.aggregation.aggregation import Aggregation
+from bosphorus.simulator.training.runtime.aggregation.input_log import Intake, Source, sources_of
+from bosphorus.simulator.training.runtime.aggregation.planned import read_messages
 from bosphorus.simulator.training.runtime.attacks.observed import Key, Observed, Slot, Vectors
-from bosphorus.simulator.training.runtime.attacks.planned import read_messages
 from bosphorus.simulator.training.runtime.attacks.references import (
     AS_SENT,
     LazyConversion,
 )
-from bosphorus.simulator.training.runtime.combine.aggregation import Aggregation
-from bosphorus.simulator.training.runtime.combine.input_log import Intake, Source, sources_of
-from bosphorus.simulator.training.runtime.messaging.containers import flattened
-from bosphorus.simulator.training.runtime.messaging.neighbors import Neighbors
+from bosphorus.simulator.training.runtime.containers import flattened
+from bosphorus.simulator.training.runtime.neighbors import Neighbors
 
 
 class Scene(NamedTuple):

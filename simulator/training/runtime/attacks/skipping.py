@@ -14,7 +14,7 @@ from bosphorus.simulator.signatures import Choice
 from bosphorus.simulator.training.basics.adversary import Adversary, Attackers
 from bosphorus.simulator.training.basics.journal.marks import Rows, Skippable
 from bosphorus.simulator.training.basics.journal.state import State
-from bosphorus.simulator.training.runtime.combine.rules import Rule, mixing_components
+from bosphorus.simulator.training.runtime.aggregation.rules import Rule, mixing_components
 
 
 class AttackMark(Skippable):

@@ -10,7 +10,7 @@ from bosphorus.simulator.training.lazy.vectors import Vector
 from bosphorus.simulator.training.nodes.messages import Message, message_payload
 from bosphorus.simulator.training.nodes.state import NodeState
 from bosphorus.simulator.training.runtime.attacks.observed import Key
-from bosphorus.simulator.training.runtime.messaging.containers import flattened
+from bosphorus.simulator.training.runtime.containers import flattened
 
 
 def sends_per_receiver(

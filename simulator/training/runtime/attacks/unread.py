@@ -20,7 +20,7 @@ from bosphorus.simulator.training.experiment import Experiment
 from bosphorus.simulator.training.lazy.graph import Graph
 from bosphorus.simulator.training.lazy.vectors import Contribution, Vector, pending_results
 from bosphorus.simulator.training.nodes.state import Roster
-from bosphorus.simulator.training.runtime.combine.rules import mixing_components
+from bosphorus.simulator.training.runtime.aggregation.rules import mixing_components
 
 
 class UnreadTraining:

@@ -1,1 +1,1 @@
-"""Gradients, local steps and updates on a node, and the simulated time that they take."""
+"""Gradients, local steps and updates on a node."""

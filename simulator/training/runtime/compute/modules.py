@@ -28,7 +28,7 @@ from bosphorus.simulator.training.lazy.vectors import Vector, joint_statistics
 from bosphorus.simulator.training.measurement.monitors import Monitor
 from bosphorus.simulator.training.nodes.state import ModuleHistory, NodeState
 from bosphorus.simulator.training.nodes.torch_optimizers import common_steps_per_epoch
-from bosphorus.simulator.training.runtime.compute.recounts import Recounts
+from bosphorus.simulator.training.runtime.costs.recounts import Recounts
 
 if TYPE_CHECKING:
     from bosphorus.simulator.learning.torch_backend.model import TorchModel

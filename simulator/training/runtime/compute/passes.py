@@ -44,9 +44,9 @@ from bosphorus.simulator.training.measurement.updates.step_size import lr_of
 from bosphorus.simulator.training.nodes.state import NodeState
 from bosphorus.simulator.training.runtime.compute.canceling import Progress, undo
 from bosphorus.simulator.training.runtime.compute.computing import MAX_RUSHED, LocalTraining
-from bosphorus.simulator.training.runtime.compute.costs import ComputeCosts
-from bosphorus.simulator.training.runtime.compute.data import Batch, LocalData
 from bosphorus.simulator.training.runtime.compute.modules import NodeModules
+from bosphorus.simulator.training.runtime.costs.costs import ComputeCosts
+from bosphorus.simulator.training.runtime.data import Batch, LocalData
 
 if TYPE_CHECKING:
     from bosphorus.simulator.learning.torch_backend.workers.workers import Workers

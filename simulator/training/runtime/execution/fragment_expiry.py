@@ -6,8 +6,8 @@ from dataclasses import dataclass
 
 from bosphorus.simulator.training.measurement.monitors import Monitor
 from bosphorus.simulator.training.nodes.state import Roster
+from bosphorus.simulator.training.runtime.aggregation.aggregation import Aggregation
 from bosphorus.simulator.training.runtime.attacks.values import ValueAttacks
-from bosphorus.simulator.training.runtime.combine.aggregation import Aggregation
 from bosphorus.simulator.training.runtime.combine.mixing import Mixing
 from bosphorus.simulator.training.runtime.messaging.channel import Channel
 from bosphorus.simulator.training.runtime.messaging.fragments import drop_expired

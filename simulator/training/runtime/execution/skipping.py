@@ -14,7 +14,7 @@ from typing import TYPE_CHECKING, NamedTuple
 
 import numpy as np
 
-from bosphorus.simulator.cluster.networking.tcp_warmup import (
+from bosphorus.simulator.cluster.engine.tcp_warmup import (
     WARMUP_CALLS,
     shift_times,
     window_state,

@@ -7,7 +7,7 @@ from typing import Any
 
 import numpy as np
 
-from bosphorus.simulator.cluster.networking.tcp_warmup import SECONDS
+from bosphorus.simulator.cluster.engine.tcp_warmup import SECONDS
 from bosphorus.simulator.learning.arrays import Floats
 from bosphorus.simulator.training.experiment import Experiment
 from bosphorus.simulator.training.measurement.summary import Summary

@@ -11,7 +11,7 @@ from collections.abc import Callable, Iterator
 from functools import partial
 from typing import Any, NamedTuple
 
-from bosphorus.simulator.cluster.networking.transport import Envelope
+from bosphorus.simulator.cluster.transport import Envelope
 from bosphorus.simulator.training.basics.usage import Usage
 from bosphorus.simulator.training.basics.work import Work
 from bosphorus.simulator.training.experiment import Experiment

@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections import Counter
 from typing import NamedTuple
 
-from bosphorus.simulator.cluster.networking.transport import Envelope
+from bosphorus.simulator.cluster.transport import Envelope
 from bosphorus.simulator.diagnostics.errors import StalledError
 from bosphorus.simulator.training.measurement.counters import Counters
 from bosphorus.simulator.training.measurement.progress.scoreboard import Scoreboard

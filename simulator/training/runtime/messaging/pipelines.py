@@ -8,7 +8,7 @@ from typing import NamedTuple
 
 import networkx as nx
 
-from bosphorus.simulator.cluster.networking.transport import Envelope, Transport
+from bosphorus.simulator.cluster.transport import Envelope, Transport
 from bosphorus.simulator.training.basics.gpus.grouping import gpus_by_node
 
 

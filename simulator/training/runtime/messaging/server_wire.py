@@ -14,7 +14,7 @@ from functools import lru_cache, partial
 from math import inf
 from typing import Any
 
-from bosphorus.simulator.cluster.networking.transport import Envelope
+from bosphorus.simulator.cluster.transport import Envelope
 from bosphorus.simulator.training.basics.options import Settings
 from bosphorus.simulator.training.experiment import Experiment
 from bosphorus.simulator.training.lazy.vectors import Vector

@@ -6,7 +6,7 @@ from bosphorus.simulator.diagnostics.errors import StalledError
 from bosphorus.simulator.seeds import Seeds
 from bosphorus.simulator.training.nodes.state import NodeState, Roster
 from bosphorus.simulator.training.runtime.execution.rounds import Rounds
-from bosphorus.simulator.training.runtime.messaging.neighbors import Neighbors
+from bosphorus.simulator.training.runtime.neighbors import Neighbors
 from bosphorus.simulator.training.runtime.recovery.snapshot import Snapshot
 from bosphorus.simulator.training.runtime.recovery.transfer import StateTransfer
 

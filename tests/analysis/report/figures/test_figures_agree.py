@@ -12,6 +12,7 @@ from matplotlib.colors import to_hex
 from matplotlib.figure import Figure
 
 import bosphorus
+from bosphorus.analysis.arrangement import grammar
 from bosphorus.analysis.figures import learning
 from bosphorus.analysis.figures.activity import TRANSFERS
 from bosphorus.analysis.figures.style import LOOKS, PAPER, USE_COLOURS, look
@@ -23,7 +24,6 @@ from bosphorus.analysis.report.figures.main_figure import answer
 from bosphorus.analysis.report.render.page import content, frames
 from bosphorus.analysis.report.study import Study
 from bosphorus.analysis.report.tables.results import answers, crossings, formulas, frame
-from bosphorus.analysis.wording import grammar
 
 NOISE = (-0.01, -0.005, 0.0, 0.005, 0.01)
 BYZANTINE = 'adversary.workers.count'

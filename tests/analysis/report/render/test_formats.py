@@ -22,7 +22,7 @@ from bosphorus.analysis.report.render.escaping import latex
 from bosphorus.analysis.report.render.files import standalone
 from bosphorus.analysis.report.render.template import template
 from bosphorus.analysis.report.tables.results import Cell, Row, Table
-from bosphorus.analysis.values.totals import totals
+from bosphorus.analysis.totals import totals
 
 
 @pytest.fixture(scope='module')

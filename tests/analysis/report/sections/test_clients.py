@@ -3,9 +3,9 @@
 import numpy as np
 import pytest
 
-from bosphorus.analysis.arrangement.groups import Group
 from bosphorus.analysis.figures.clients import accuracy_by_epsilon, updates_by_client
 from bosphorus.analysis.figures.style import panel
+from bosphorus.analysis.groups import Group
 from bosphorus.analysis.metrics.clients import client_accuracies, label_counts, updates_per_client
 from bosphorus.analysis.reading.load import load
 from bosphorus.simulator.api import run

@@ -9,7 +9,7 @@ import bosphorus
 from bosphorus.analysis.reading.load import load
 from bosphorus.analysis.report.render.page import brief, content, frames
 from bosphorus.analysis.report.study import Study
-from bosphorus.analysis.values.totals import totals
+from bosphorus.analysis.totals import totals
 from tests.analysis.report.sentences import text_of
 from tests.analysis.report.summary.test_headline import WORKERS, sweep
 from tests.analysis.report.sweep_laws import count_results, quoted_cells

@@ -15,7 +15,7 @@ from bosphorus.analysis.report.study import Study
 from bosphorus.analysis.report.summary.headline import answer_of, headline
 from bosphorus.analysis.report.summary.sentence import render
 from bosphorus.analysis.report.tables.results import answers
-from bosphorus.analysis.values.totals import totals
+from bosphorus.analysis.totals import totals
 from tests.analysis.report.sentences import text_of
 
 FIVE = (0.98, 0.99, 1.0, 1.01, 1.02)

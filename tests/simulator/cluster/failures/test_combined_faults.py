@@ -7,7 +7,7 @@ import pytest
 
 import bosphorus
 from bosphorus.plugin import act
-from bosphorus.simulator.cluster.failures.round_events import AfterRounds
+from bosphorus.simulator.cluster.health.round_events import AfterRounds
 
 pytestmark = pytest.mark.slow
 

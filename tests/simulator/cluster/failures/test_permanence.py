@@ -12,7 +12,7 @@ import pytest
 
 import bosphorus
 from bosphorus.plugin import Outage, act, algorithm
-from bosphorus.simulator.cluster.failures.checkpointing import Checkpointing
+from bosphorus.simulator.cluster.health.checkpointing import Checkpointing
 
 pytestmark = [pytest.mark.slow, pytest.mark.filterwarnings('ignore::bosphorus.BosphorusWarning')]
 

@@ -9,7 +9,7 @@ from bosphorus.simulator.assembly.setup import build_setup
 from bosphorus.simulator.cluster.engine.fabric import Fabric
 from bosphorus.simulator.cluster.failures.outages import Outage, act
 from bosphorus.simulator.cluster.networking.network import Network
-from bosphorus.simulator.cluster.networking.transport import Transport
+from bosphorus.simulator.cluster.transport import Transport
 from bosphorus.simulator.keys.schema import Scenario
 from bosphorus.simulator.recording import Recorder
 from bosphorus.simulator.recording.options import NOTHING

@@ -7,9 +7,9 @@ import numpy as np
 import pytest
 
 from bosphorus.simulator.cluster.engine.fabric import Fabric
+from bosphorus.simulator.cluster.engine.tcp_summary import tcp_limits
 from bosphorus.simulator.cluster.networking.network import Network
 from bosphorus.simulator.cluster.networking.tcp import TcpModel, TcpSettings
-from bosphorus.simulator.cluster.networking.tcp_summary import tcp_limits
 
 SHARING = ['fair', 'fifo', 'none']
 SEGMENT = 1448

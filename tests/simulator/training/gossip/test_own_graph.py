@@ -9,8 +9,8 @@ from click.testing import CliRunner
 from scipy.sparse import csr_matrix
 
 import bosphorus
-from bosphorus.analysis.arrangement.groups import group
 from bosphorus.analysis.figures.overlay import draw_overlay
+from bosphorus.analysis.groups import group
 from bosphorus.analysis.report.tables.differences import choices
 from bosphorus.simulator.cli import main
 

@@ -10,8 +10,8 @@ from matplotlib.figure import Figure
 import bosphorus
 from bosphorus.analysis.export.timeline import events
 from bosphorus.analysis.figures.activity import gantt
-from bosphorus.analysis.player import write
 from bosphorus.analysis.reading.load import load
+from bosphorus.analysis.report.render.player import write
 from bosphorus.analysis.report.study import Study
 from bosphorus.plugin import builtin
 from bosphorus.simulator.diagnostics.errors import RunFolderError

@@ -12,7 +12,7 @@ from bosphorus.simulator.training.basics.adversary import Adversary, Attackers
 from bosphorus.simulator.training.basics.options import Settings
 from bosphorus.simulator.training.diagnoses.during_run import Diagnoses
 from bosphorus.simulator.training.runtime import Programs
-from bosphorus.simulator.training.runtime.compute.costs import ComputeCosts
+from bosphorus.simulator.training.runtime.costs.costs import ComputeCosts
 from bosphorus.simulator.training.runtime.runtime import Runtime
 from tests.simulator.training.conftest import model, run
 

@@ -12,7 +12,7 @@ from bosphorus.simulator import training
 from bosphorus.simulator.training import runtime as public
 from bosphorus.simulator.training.basics.options import Settings
 from bosphorus.simulator.training.runtime import Node, Programs
-from bosphorus.simulator.training.runtime.compute.costs import ComputeCosts
+from bosphorus.simulator.training.runtime.costs.costs import ComputeCosts
 from bosphorus.simulator.training.runtime.runtime import Runtime
 
 TRAINING = Path(training.__file__).parent

@@ -11,7 +11,7 @@ from bosphorus.simulator.learning.data.shipped import digits
 from bosphorus.simulator.learning.models.mlp import mlp
 from bosphorus.simulator.learning.samples.held_out import hold_out
 from bosphorus.simulator.seeds import Seeds
-from bosphorus.simulator.training.runtime.compute.data import LocalData
+from bosphorus.simulator.training.runtime.data import LocalData
 
 
 def gradient_by_hand(learning, parameters, rows):

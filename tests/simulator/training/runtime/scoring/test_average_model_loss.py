@@ -4,7 +4,7 @@ import numpy as np
 import pytest
 
 import bosphorus
-from bosphorus.analysis.arrangement.groups import group
+from bosphorus.analysis.groups import group
 from bosphorus.analysis.ranking.measures import Criterion
 
 PEERS, LR, TARGET = 4, 0.2, 1e-3

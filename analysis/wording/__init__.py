@@ -1,1 +1,0 @@
-"""Put numbers, keys and conditions into words."""

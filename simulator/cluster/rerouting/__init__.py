@@ -1,0 +1,1 @@
+"""Change routes during a run, as links fail, recover or follow a contact plan."""

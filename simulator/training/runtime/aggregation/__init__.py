@@ -1,0 +1,1 @@
+"""Apply rules to vectors, and record whose inputs they got and used."""

@@ -1,0 +1,1 @@
+"""The simulated time that the work of a node takes."""
