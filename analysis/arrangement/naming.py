@@ -7,13 +7,7 @@ from collections.abc import Mapping, Sequence
 from dataclasses import replace
 from typing import Any, Final
 
-from bosphorus.analysis.groups import (
-    NAMES,
-    Group,
-    differences,
-    plain,
-    setting,
-)
+from bosphorus.analysis.groups import NAMES, Group, differences, plain, setting
 from bosphorus.analysis.text import PLURAL, Kind, count
 
 _KEY_NOUNS: Final = NAMES | {

@@ -9,13 +9,7 @@ from matplotlib.axes import Axes
 from numpy.typing import NDArray
 
 from bosphorus.analysis.figures.marks import mark, trace
-from bosphorus.analysis.figures.style import (
-    line_style,
-    literal,
-    look,
-    measure,
-    spans_decades,
-)
+from bosphorus.analysis.figures.style import line_style, literal, look, measure, spans_decades
 from bosphorus.analysis.groups import Group
 from bosphorus.analysis.metrics.clients import (
     client_accuracies,

@@ -23,10 +23,7 @@ from bosphorus.simulator.cluster.failures.time_series import apply_profiles
 from bosphorus.simulator.diagnostics.errors import DataError, PluginError
 from bosphorus.simulator.keys.schema import Learning as LearningSection
 from bosphorus.simulator.learning import Learning, Optimizer
-from bosphorus.simulator.learning.torch_backend.detection import (
-    is_torch_model,
-    optimizer_for,
-)
+from bosphorus.simulator.learning.torch_backend.detection import is_torch_model, optimizer_for
 from bosphorus.simulator.recording import Progress, Recorder
 from bosphorus.simulator.registry import KINDS, PROTOCOLS
 from bosphorus.simulator.registry.validators import not_finite

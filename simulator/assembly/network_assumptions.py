@@ -8,10 +8,7 @@ from typing import Any
 import networkx as nx
 import numpy as np
 
-from bosphorus.simulator.cluster.engine.tcp_summary import (
-    has_large_exchanges,
-    has_two_way_queues,
-)
+from bosphorus.simulator.cluster.engine.tcp_summary import has_large_exchanges, has_two_way_queues
 from bosphorus.simulator.cluster.networking.network import Network
 from bosphorus.simulator.results.measures import EXCHANGE_ERROR, TWO_WAY_ERROR
 from bosphorus.simulator.training import Experiment

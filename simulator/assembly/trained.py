@@ -24,12 +24,7 @@ from bosphorus.simulator.keys.schema import Scenario
 from bosphorus.simulator.learning import Dataset, Model, Task
 from bosphorus.simulator.learning.arrays import Floats
 from bosphorus.simulator.learning.data.downloads import without_downloads
-from bosphorus.simulator.learning.layout import (
-    FORMER_LAYOUT,
-    check_axis_order,
-    layout,
-    restore,
-)
+from bosphorus.simulator.learning.layout import FORMER_LAYOUT, check_axis_order, layout, restore
 from bosphorus.simulator.registry import DATA
 from bosphorus.simulator.results.formats.format12_weights import has_former_layout
 from bosphorus.simulator.results.formats.stored_scenarios import current_scenario, scenario_of_model

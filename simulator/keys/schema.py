@@ -13,12 +13,7 @@ from annotated_types import Ge, Gt, Le, Lt, MaxLen
 from pydantic import AfterValidator, Field, field_validator, model_validator
 
 from bosphorus.simulator.aliases import Alias
-from bosphorus.simulator.cluster.distributions import (
-    TIME_LAWS,
-    ChanceOrLaw,
-    RateOrLaw,
-    TimeOrLaw,
-)
+from bosphorus.simulator.cluster.distributions import TIME_LAWS, ChanceOrLaw, RateOrLaw, TimeOrLaw
 from bosphorus.simulator.cluster.networking.network import Messaging, Routing
 from bosphorus.simulator.cluster.networking.tcp import TcpSettings
 from bosphorus.simulator.cluster.selectors import Names

@@ -17,10 +17,7 @@ from numpy.typing import NDArray
 
 from bosphorus.simulator.diagnostics.errors import DataError
 from bosphorus.simulator.files.mapped import is_mapped, mapped_view
-from bosphorus.simulator.host.seeding import (
-    generator_states,
-    preserved_generators,
-)
+from bosphorus.simulator.host.seeding import generator_states, preserved_generators
 from bosphorus.simulator.learning.arrays import freeze_array
 from bosphorus.simulator.learning.data.dataset import Dataset, Samples, fingerprint
 from bosphorus.simulator.learning.data.library_types import is_tensor

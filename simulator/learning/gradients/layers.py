@@ -9,13 +9,7 @@ from typing import TYPE_CHECKING, TypeAlias, TypeVar, cast
 
 import numpy as np
 
-from bosphorus.simulator.learning.arrays import (
-    DIVERGENCE,
-    Floats,
-    Values,
-    chunks,
-    freeze_array,
-)
+from bosphorus.simulator.learning.arrays import DIVERGENCE, Floats, Values, chunks, freeze_array
 from bosphorus.simulator.learning.data import Samples
 from bosphorus.simulator.learning.gradients.accumulation import accumulate
 from bosphorus.simulator.learning.gradients.requests import (

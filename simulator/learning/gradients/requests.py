@@ -9,9 +9,7 @@ from typing import TYPE_CHECKING, Any, NamedTuple, TypeAlias
 import numpy as np
 from numpy.typing import NDArray
 
-from bosphorus.simulator.learning.arrays import (
-    Floats,
-)
+from bosphorus.simulator.learning.arrays import Floats
 from bosphorus.simulator.learning.data import Samples
 from bosphorus.simulator.learning.optimizers import Optimizer, State
 from bosphorus.simulator.learning.optimizers.optimizer import Position

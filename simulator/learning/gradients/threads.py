@@ -7,13 +7,8 @@ from contextvars import copy_context
 from itertools import chain
 
 from bosphorus.simulator.host.threads import thread_pool as _threads
-from bosphorus.simulator.learning.arrays import (
-    CACHE,
-)
-from bosphorus.simulator.learning.gradients.requests import (
-    GradientRequest,
-    ResultTuple,
-)
+from bosphorus.simulator.learning.arrays import CACHE
+from bosphorus.simulator.learning.gradients.requests import GradientRequest, ResultTuple
 from bosphorus.simulator.learning.models import Model
 
 THREAD_FLOPS = 1e6

@@ -14,11 +14,7 @@ from bosphorus.simulator.learning.arrays import Floats, freeze_array
 from bosphorus.simulator.learning.data import Dataset, Samples
 from bosphorus.simulator.learning.data.token_files import is_unread
 from bosphorus.simulator.learning.gradients.engine import compute_batch
-from bosphorus.simulator.learning.gradients.requests import (
-    GRADIENT,
-    GradientRequest,
-    Turn,
-)
+from bosphorus.simulator.learning.gradients.requests import GRADIENT, GradientRequest, Turn
 from bosphorus.simulator.learning.models.losses import are_labels
 from bosphorus.simulator.learning.task import NONE
 from bosphorus.simulator.robust.attacks import Shard

@@ -11,12 +11,7 @@ import pytest
 
 from bosphorus.analysis.causes.split import split_rounds
 from bosphorus.analysis.groups import group
-from bosphorus.analysis.metrics import (
-    activity_shares,
-    area,
-    curve,
-    staleness,
-)
+from bosphorus.analysis.metrics import activity_shares, area, curve, staleness
 from bosphorus.analysis.metrics.activity import activity_seconds
 from bosphorus.analysis.metrics.critical import trace_back
 from bosphorus.analysis.metrics.curves import round_ends

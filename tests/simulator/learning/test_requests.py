@@ -9,10 +9,7 @@ from bosphorus.simulator.learning import Task
 from bosphorus.simulator.learning.data import Samples
 from bosphorus.simulator.learning.gradients.engine import compute_batch
 from bosphorus.simulator.learning.gradients.layers import MEMORY
-from bosphorus.simulator.learning.gradients.requests import (
-    GRADIENT,
-    GradientRequest,
-)
+from bosphorus.simulator.learning.gradients.requests import GRADIENT, GradientRequest
 from bosphorus.simulator.learning.models.mlp import mlp
 from bosphorus.simulator.learning.models.network import Network, compiled_mlp
 from bosphorus.simulator.learning.optimizers.descent import sgd

@@ -12,11 +12,7 @@ from bosphorus.analysis.groups import Group
 from bosphorus.analysis.metrics.scaling import gpus_per_worker
 from bosphorus.analysis.ranking.measures import Criterion
 from bosphorus.analysis.report.summary.outcomes import SAME_TIME, Comparison
-from bosphorus.analysis.report.summary.sentence import (
-    Phrase,
-    compose,
-    join_list,
-)
+from bosphorus.analysis.report.summary.sentence import Phrase, compose, join_list
 from bosphorus.analysis.text import quantity, share
 
 _LARGE: Final = 0.45  # of the gap, for the named parts: a third, and a margin for hidden parts

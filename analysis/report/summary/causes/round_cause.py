@@ -29,11 +29,7 @@ from bosphorus.analysis.metrics.statistics import student_p_value
 from bosphorus.analysis.ranking.measures import Criterion
 from bosphorus.analysis.ranking.significance import ALPHA
 from bosphorus.analysis.report.summary.outcomes import SAME_TIME, Comparison, leads
-from bosphorus.analysis.report.summary.sentence import (
-    EMPTY,
-    Phrase,
-    compose,
-)
+from bosphorus.analysis.report.summary.sentence import EMPTY, Phrase, compose
 from bosphorus.analysis.text import count, quantity, times
 from bosphorus.simulator.results.measures import SEEDS
 

@@ -6,10 +6,7 @@ from collections import Counter
 from typing import NamedTuple
 
 from bosphorus.simulator.learning.gradients.engine import Engine
-from bosphorus.simulator.learning.gradients.requests import (
-    GRADIENT,
-    RequestKind,
-)
+from bosphorus.simulator.learning.gradients.requests import GRADIENT, RequestKind
 from bosphorus.simulator.learning.torch_backend.basics.device import Device
 from bosphorus.simulator.learning.torch_backend.engines.eager import EagerEngine
 from bosphorus.simulator.learning.torch_backend.engines.twins.proof import find_twin

@@ -20,10 +20,7 @@ from bosphorus.simulator.host.process import reproducible_torch
 from bosphorus.simulator.host.seeding import seeded
 from bosphorus.simulator.learning.arrays import Floats
 from bosphorus.simulator.learning.data.dataset import Samples
-from bosphorus.simulator.learning.gradients.layers import (
-    cache_sized,
-    compute_stacked,
-)
+from bosphorus.simulator.learning.gradients.layers import cache_sized, compute_stacked
 from bosphorus.simulator.learning.gradients.requests import (
     GradientRequest,
     RequestKind,

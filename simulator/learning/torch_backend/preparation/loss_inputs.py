@@ -9,9 +9,7 @@ from typing import Any
 from bosphorus.simulator.host.seeding import seeded
 from bosphorus.simulator.host.torch_internals import storage_id
 from bosphorus.simulator.identity.bytecode import names_in
-from bosphorus.simulator.identity.functions import (
-    is_user_function,
-)
+from bosphorus.simulator.identity.functions import is_user_function
 from bosphorus.simulator.learning.torch_backend.basics.device import Tensor
 from bosphorus.simulator.learning.torch_backend.basics.tensors import parameters_of
 from bosphorus.simulator.learning.torch_backend.preparation.copying import (

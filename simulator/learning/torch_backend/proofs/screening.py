@@ -15,9 +15,7 @@ from types import BuiltinFunctionType, CodeType, FunctionType
 from typing import Any
 
 from bosphorus.simulator.host.torch_internals import MODULE_HOOKS, NEWEST_TRIED, global_hooks
-from bosphorus.simulator.learning.torch_backend.preparation.copying import (
-    gradient_hooks,
-)
+from bosphorus.simulator.learning.torch_backend.preparation.copying import gradient_hooks
 
 NEWEST_PYTHON = 3, 15
 """The newest version whose bytecode `_INSTRUCTIONS` was checked against."""

@@ -22,10 +22,7 @@ from bosphorus.simulator.learning.models.model import Evaluation
 from bosphorus.simulator.learning.models.predictions import Pairs, join_pairs, new_pairs
 from bosphorus.simulator.learning.task import Task
 from bosphorus.simulator.learning.torch_backend.basics.device import AT_ONCE
-from bosphorus.simulator.learning.torch_backend.basics.tensors import (
-    flatten,
-    parameters_of,
-)
+from bosphorus.simulator.learning.torch_backend.basics.tensors import flatten, parameters_of
 from bosphorus.simulator.learning.torch_backend.instance import Trainable
 from bosphorus.simulator.learning.torch_backend.lightning.ending import end_training
 from bosphorus.simulator.learning.torch_backend.lightning.history import History
@@ -34,17 +31,10 @@ from bosphorus.simulator.learning.torch_backend.lightning.trainer import (
     has_validation_step,
     trainer_of,
 )
-from bosphorus.simulator.learning.torch_backend.preparation.caveats import (
-    warn_about_model,
-)
-from bosphorus.simulator.learning.torch_backend.preparation.template import (
-    parts_of,
-)
+from bosphorus.simulator.learning.torch_backend.preparation.caveats import warn_about_model
+from bosphorus.simulator.learning.torch_backend.preparation.template import parts_of
 from bosphorus.simulator.learning.torch_backend.rounds import in_round
-from bosphorus.simulator.learning.torch_backend.scoring.accuracy import (
-    Decision,
-    assumed_decision,
-)
+from bosphorus.simulator.learning.torch_backend.scoring.accuracy import Decision, assumed_decision
 from bosphorus.simulator.learning.torch_backend.scoring.evaluation import Evaluator
 from bosphorus.simulator.learning.torch_backend.scoring.metrics import Metrics
 from bosphorus.simulator.learning.torch_backend.scoring.parallel_passes import (

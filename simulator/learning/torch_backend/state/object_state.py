@@ -27,14 +27,7 @@ from operator import is_
 from pathlib import PurePath
 from random import Random
 from re import Pattern
-from types import (
-    CellType,
-    FunctionType,
-    GeneratorType,
-    MethodType,
-    ModuleType,
-    SimpleNamespace,
-)
+from types import CellType, FunctionType, GeneratorType, MethodType, ModuleType, SimpleNamespace
 from typing import Any, NamedTuple
 
 import numpy as np

@@ -29,10 +29,7 @@ from bosphorus.simulator.learning.torch_backend.basics.tensors import (
 )
 from bosphorus.simulator.learning.torch_backend.state.object_state import ObjectState
 from bosphorus.simulator.learning.torch_backend.state.placement import move_module
-from bosphorus.simulator.learning.torch_backend.state.schedulers import (
-    is_optimizer,
-    is_scheduler,
-)
+from bosphorus.simulator.learning.torch_backend.state.schedulers import is_optimizer, is_scheduler
 
 _NO_STATISTICS = np.empty(0, np.float32)
 

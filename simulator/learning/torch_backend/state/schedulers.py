@@ -17,10 +17,7 @@ from bosphorus.simulator.diagnostics.tracebacks import described_error, place_of
 from bosphorus.simulator.host.torch_internals import mark_as_stepped
 from bosphorus.simulator.learning.optimizers.optimizer import NEXT_STEP, Position
 from bosphorus.simulator.learning.optimizers.schedules import Schedule
-from bosphorus.simulator.learning.torch_backend.state.joint import (
-    join_optimizers,
-    parameter_ids,
-)
+from bosphorus.simulator.learning.torch_backend.state.joint import join_optimizers, parameter_ids
 
 Step = Callable[[Any], object]
 STEP: Step = methodcaller('step')

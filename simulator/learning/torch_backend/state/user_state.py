@@ -21,11 +21,7 @@ import numpy as np
 
 from bosphorus.simulator.host.torch_internals import replace_values, storage_id
 from bosphorus.simulator.identity.bytecode import names_in
-from bosphorus.simulator.identity.functions import (
-    cells_of,
-    read_cell,
-    write_cell,
-)
+from bosphorus.simulator.identity.functions import cells_of, read_cell, write_cell
 from bosphorus.simulator.identity.libraries import is_user_module, is_user_namespace
 from bosphorus.simulator.learning.torch_backend.basics.device import Tensor
 from bosphorus.simulator.learning.torch_backend.basics.tensors import ROLE, are_equal, copy_values

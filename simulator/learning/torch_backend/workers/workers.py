@@ -32,12 +32,7 @@ from bosphorus.simulator.learning.gradients.requests import (
     ResultTuple,
     Turn,
 )
-from bosphorus.simulator.learning.optimizers.optimizer import (
-    Position,
-    State,
-    Update,
-    module_update,
-)
+from bosphorus.simulator.learning.optimizers.optimizer import Position, State, Update, module_update
 from bosphorus.simulator.learning.torch_backend.basics.device import Tensor
 from bosphorus.simulator.learning.torch_backend.basics.tensors import flatten
 from bosphorus.simulator.learning.torch_backend.lightning.trainer import (

@@ -19,9 +19,7 @@ from bosphorus.simulator.training.algorithms.federated.fedavg_options import (
 from bosphorus.simulator.training.algorithms.federated.layers import SharedLayers
 from bosphorus.simulator.training.algorithms.federated.options import Epochs, polls_clients
 from bosphorus.simulator.training.algorithms.federated.privacy import PrivateMean
-from bosphorus.simulator.training.algorithms.federated.secure_aggregation import (
-    SecureServer,
-)
+from bosphorus.simulator.training.algorithms.federated.secure_aggregation import SecureServer
 from bosphorus.simulator.training.algorithms.federated.server import Server
 from bosphorus.simulator.training.basics.footprint.memory import algorithm_state
 from bosphorus.simulator.training.runtime import Message, Node, Steps

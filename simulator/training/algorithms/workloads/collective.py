@@ -21,12 +21,7 @@ from bosphorus.simulator.cluster.engine.tcp_warmup import (
     window_state,
 )
 from bosphorus.simulator.cluster.networking.network import Network
-from bosphorus.simulator.collectives import (
-    Schedule,
-    Streamed,
-    chunk_sizes,
-    least_traffic,
-)
+from bosphorus.simulator.collectives import Schedule, Streamed, chunk_sizes, least_traffic
 from bosphorus.simulator.collectives.auto import Only
 from bosphorus.simulator.collectives.declared import postcondition_problem, rank_count_problem
 from bosphorus.simulator.collectives.formulas import traffic_formulas

@@ -90,12 +90,7 @@ from bosphorus.simulator.training.runtime.aggregation.update_counts import (
     UpdateCounts,
     reject,
 )
-from bosphorus.simulator.training.runtime.containers import (
-    SentDict,
-    SentList,
-    captured,
-    flattened,
-)
+from bosphorus.simulator.training.runtime.containers import SentDict, SentList, captured, flattened
 from bosphorus.simulator.training.runtime.costs.costs import ComputeCosts
 
 

@@ -18,10 +18,7 @@ from bosphorus.simulator.training.runtime.aggregation.aggregation import Aggrega
 from bosphorus.simulator.training.runtime.aggregation.input_log import Intake, Source, sources_of
 from bosphorus.simulator.training.runtime.aggregation.planned import read_messages
 from bosphorus.simulator.training.runtime.attacks.observed import Key, Observed, Slot, Vectors
-from bosphorus.simulator.training.runtime.attacks.references import (
-    AS_SENT,
-    LazyConversion,
-)
+from bosphorus.simulator.training.runtime.attacks.references import AS_SENT, LazyConversion
 from bosphorus.simulator.training.runtime.containers import flattened
 from bosphorus.simulator.training.runtime.neighbors import Neighbors
 

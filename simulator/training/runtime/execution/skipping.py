@@ -14,11 +14,7 @@ from typing import TYPE_CHECKING, NamedTuple
 
 import numpy as np
 
-from bosphorus.simulator.cluster.engine.tcp_warmup import (
-    WARMUP_CALLS,
-    shift_times,
-    window_state,
-)
+from bosphorus.simulator.cluster.engine.tcp_warmup import WARMUP_CALLS, shift_times, window_state
 from bosphorus.simulator.training.measurement.monitors import Monitor
 from bosphorus.simulator.training.measurement.progress.stopping import completed_fraction
 from bosphorus.simulator.training.runtime.execution.known_rounds import KnownRounds, Round

@@ -10,9 +10,7 @@ from contextlib import contextmanager
 from typing import NamedTuple
 
 from bosphorus.simulator.host.torch_internals import autograd_counter
-from bosphorus.simulator.learning.torch_backend.preparation.flops.counter import (
-    FlopCounter,
-)
+from bosphorus.simulator.learning.torch_backend.preparation.flops.counter import FlopCounter
 
 FIRST_COUNTS = 3
 """The number of calls that are all counted. Each later interval is half the calls so far."""
