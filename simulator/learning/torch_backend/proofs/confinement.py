@@ -185,7 +185,7 @@ class Confinement:
     @staticmethod
     def _named_by(function: FunctionType) -> Iterator[tuple[str, Any]]:
         """Yield each name in a function, with its global or built-in value, or None."""
-        builtins: dict[str, Any] = function.__builtins__  # type: ignore[attr-defined]
+        builtins: dict[str, Any] = getattr(function, '__builtins__')  # noqa: B009 - for mypy
         for code in nested_code(function.__code__):
             for name in code.co_names:
                 yield name, function.__globals__.get(name, builtins.get(name))
