@@ -13,7 +13,8 @@ from numpy.typing import NDArray
 from bosphorus.simulator.assembly.weights import SUFFIX, read_weights
 from bosphorus.simulator.diagnostics.errors import DataError, RunFolderError
 from bosphorus.simulator.diagnostics.notices import warn
-from bosphorus.simulator.learning.data.files import archive, read
+from bosphorus.simulator.files.text import open_binary
+from bosphorus.simulator.learning.data.files import Archive, archive, read
 from bosphorus.simulator.recording.frozen import find_frozen
 from bosphorus.simulator.results.folder_names import SEARCH_FOLDER, with_variant_folder
 from bosphorus.simulator.results.formats.releases import release_order
@@ -103,8 +104,10 @@ def unfinished_model(file: Path) -> str | None:
     )
 
 
-def read_model(file: Path) -> dict[str, NDArray[Any]]:
+def read_model(file: Path, *, with_personal_models: bool = False) -> dict[str, NDArray[Any]]:
     """Read the arrays of an .npz or safetensors checkpoint, converting floats to float32.
+
+    The personal models of a population may not fit in memory, so they are read only on request.
 
     Raises
     ------
@@ -120,7 +123,9 @@ def read_model(file: Path) -> dict[str, NDArray[Any]]:
             raise DataError(f'{file.parent}: {error}')
     if message := unfinished_model(file):
         warn(message, kind='unfinished_model')
-    arrays = archive(str(file), read(str(file)))
+    skipped = () if with_personal_models else ('scored_parameters', 'scored_statistics')
+    with open_binary(str(file), DataError) as opened:
+        arrays = dict(Archive(str(file), opened, skipped))
     if 'parameters' not in arrays or any(array.dtype.kind not in 'fU' for array in arrays.values()):
         raise DataError(f'{file} contains no parameters. Expected the model.npz of a run.')
     for key in sorted(key for key in arrays if key.startswith('frozen_file')):

@@ -51,7 +51,7 @@ def batch_norm_finding(
 def _problem(spec: RunSpec) -> str:
     with TemporaryDirectory() as folder:
         summary = run_spec(spec, Path(folder, 'run'))
-        saved = read_model(Path(folder, 'run', MODEL))
+        saved = read_model(Path(folder, 'run', MODEL), with_personal_models=True)
     for text in stored_warnings(summary):
         if text.kind == 'detached_statistics':
             return text

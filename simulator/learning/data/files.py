@@ -4,14 +4,14 @@ from __future__ import annotations
 
 import zipfile
 import zlib
-from collections.abc import Iterator, Mapping, Sequence
+from collections.abc import Container, Iterator, Mapping, Sequence
 from contextlib import contextmanager
 from hashlib import sha256
-from io import BytesIO
+from io import SEEK_END, BytesIO
 from math import prod
 from pathlib import Path
 from tokenize import TokenError
-from typing import Any, Literal, TypeAlias
+from typing import Any, BinaryIO, Literal, TypeAlias
 
 import numpy as np
 from numpy.lib import format as npy
@@ -54,7 +54,8 @@ _DIRECTORY_ENTRY = b'PK\x01\x02'  # the signature of an entry in a zip file's di
 class Archive(Mapping[str, NDArray[Any]]):
     """A read-only mapping from names to the arrays of an .npz file.
 
-    An array is decompressed only when it is accessed.
+    An array is read from the open *file* only when it is accessed. The *skipped* ones are left out,
+    so they need not fit in memory.
 
     Attributes
     ----------
@@ -67,21 +68,23 @@ class Archive(Mapping[str, NDArray[Any]]):
         If the file is not an archive of plain arrays, or expands beyond the limit.
     """
 
-    def __init__(self, path: str, raw: bytes):
+    def __init__(self, path: str, file: BinaryIO, skipped: Container[str] = ()):
         self._path = path
-        if raw.startswith(npy.MAGIC_PREFIX):
+        if file.read(len(npy.MAGIC_PREFIX)) == npy.MAGIC_PREFIX:
             raise DataError(
                 f'{path}: The file contains no named arrays. Save the inputs and targets with '
                 '`numpy.savez`.'
             )
         with self._reading():
-            self._zip = zipfile.ZipFile(BytesIO(raw))
+            file_size = file.seek(0, SEEK_END)
+            self._zip = zipfile.ZipFile(file)
             self._check_directory()
             members = [info for info in self._zip.infolist() if info.filename.endswith('.npy')]
-            self._members = {info.filename.removesuffix('.npy'): info for info in members}
-            size = sum(info.file_size for info in members)
+            named = {info.filename.removesuffix('.npy'): info for info in members}
+            self._members = {name: info for name, info in named.items() if name not in skipped}
+            size = sum(info.file_size for info in self._members.values())
             check_expansion(
-                path, DataError, len(raw), size, 'save it uncompressed with numpy.savez'
+                path, DataError, file_size, size, 'save it uncompressed with numpy.savez'
             )
             refuse_above(size, 'the archive')
             self.shapes = {name: self._shape(info) for name, info in self._members.items()}
@@ -226,7 +229,7 @@ def npz(
         raise DataError(
             f'{path}: `test_inputs` and `test_targets` must be set together. Set both or neither.'
         )
-    stored = Archive(path, raw)
+    stored = Archive(path, BytesIO(raw))
     names = [inputs or 'inputs', targets or 'targets']
     if test_inputs is not None and test_targets is not None:
         names += [test_inputs, test_targets]
@@ -335,7 +338,7 @@ def archive(path: str, raw: bytes) -> dict[str, NDArray[Any]]:
     DataError
         If the file is not an archive of plain arrays.
     """
-    return dict(Archive(path, raw))
+    return dict(Archive(path, BytesIO(raw)))
 
 
 def dataset_from_arrays(

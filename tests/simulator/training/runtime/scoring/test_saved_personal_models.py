@@ -6,6 +6,8 @@ from click.testing import CliRunner
 
 import bosphorus
 from bosphorus.simulator.cli import main
+from bosphorus.simulator.files import text
+from bosphorus.simulator.learning.data import files
 from bosphorus.simulator.sweep import fit
 from tests.simulator.resume.conftest import ALWAYS, assert_same_results, attempt, uninterrupted
 from tests.simulator.training.test_running_statistics import learning_for, scenario
@@ -57,6 +59,22 @@ def test_large_models_are_saved(tmp_path):
     models = np.load(folder / 'model.npz')['scored_parameters']
     assert models.nbytes > 100e6
     assert len({model[-3:].tobytes() for model in models}) == 3
+
+
+def test_export_and_start_need_no_memory_for_the_personal_models(tmp_path, monkeypatch):
+    result, saved = run('ditto', tmp_path)
+    size = saved['scored_parameters'].nbytes
+
+    def refuse_above(needed, what):
+        if needed >= size:
+            raise MemoryError(what)
+
+    monkeypatch.setattr(files, 'refuse_above', refuse_above)
+    monkeypatch.setattr(text, 'refuse_above', refuse_above)
+    assert '`scored_parameters`' in export(result, tmp_path)
+    plain = scenario('fedavg', servers=1, rounds=1)
+    sets = [f'learning.start={result.folder}']
+    assert not bosphorus.run(plain, sets=sets, out=tmp_path / 'next', progress=False).failed
 
 
 def test_a_scenario_can_leave_them_out(tmp_path):

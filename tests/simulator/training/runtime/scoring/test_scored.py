@@ -86,7 +86,7 @@ def test_a_model_per_worker_gives_the_test_scores_and_is_saved(run):
         test_accuracy=np.mean([*map(accuracy, models, splits)]),
         test_loss=np.mean([*map(loss, models, splits)]),
     )
-    saved = read_model(stored.folder / 'model.npz')
+    saved = read_model(stored.folder / 'model.npz', with_personal_models=True)
     assert saved['scored_workers'].tolist() == ['0', '1', '2 3 5', '4']
     np.testing.assert_array_equal(saved['scored_parameters'], [models[k] for k in (0, 1, 2, 4)])
 
