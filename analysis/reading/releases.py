@@ -44,6 +44,10 @@ def _tuned_keys(run: Run) -> set[str]:
 
 def _is_left_open(run: Run, key: str) -> bool:
     """Return whether a run is known to have the default of its release for a dotted key."""
+    written = [f'{path}.' for path in run.manifest.get('written_keys') or ()]
+    # A written section, such as a preset's name, may stand for the keys within it.
+    if written and not any(p.startswith(f'{key}.') or f'{key}.'.startswith(p) for p in written):
+        return True
     # `chosen` lacks the options of components that have their defaults.
     chosen: Mapping[str, Any] = run.manifest.get('chosen') or run.scenario
     return key in run.assumed or lookup(chosen, key) is None or run.has_former_default(key)

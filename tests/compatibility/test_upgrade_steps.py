@@ -9,6 +9,7 @@ from ruamel.yaml import YAML
 
 import bosphorus
 from bosphorus.simulator.cli import main
+from bosphorus.simulator.results.formats.format13_options import OLD_BEHAVIOR
 from tests.compatibility.conftest import COMMITS
 from tests.compatibility.test_stored_runs import digests
 
@@ -64,6 +65,21 @@ def test_a_rerun_from_python_supersedes_runs_with_other_defaults(project):
     repeated = bosphorus.run(as_dict(project, 'personal'), progress=False).runs
     assert stored[0].scenario['cluster'] != repeated[0].scenario['cluster']
     assert loaded_releases('runs/personal') == [NEW, NEW]
+
+
+@pytest.mark.parametrize(
+    ('sets', 'releases_left'), [([], [NEW, NEW]), (['learning.batch=32'], [OLD, OLD, NEW, NEW])]
+)
+def test_the_new_default_of_any_section_supersedes_unless_it_was_written(
+    project, monkeypatch, sets, releases_left
+):
+    scenario = as_dict(project, 'personal')
+    scenario['learning'].pop('batch_size', None)
+    stored = bosphorus.load('runs/personal').runs[0].scenario['learning']['batch_size']
+    assert stored != 32
+    monkeypatch.setitem(OLD_BEHAVIOR, 'learning.batch_size', stored)
+    bosphorus.run(scenario, sets=sets, progress=False)
+    assert loaded_releases('runs/personal') == releases_left
 
 
 def test_a_name_that_has_changed_its_meaning_is_no_edit(project):

@@ -39,6 +39,7 @@ def test_each_run_has_its_folder_below_scenario_and_variant():
     assert first.notes.pop('request') == jobs[-1].identity.notes['request']
     assert 'training.collective.algorithm.ring' in first.notes.pop('components')
     assert [*first.notes.pop('assumed')] == ['cluster.transport', 'cluster.messaging']
+    assert 'cluster.topology.star.workers' in first.notes.pop('written_keys')
     assert first.notes == told
     assert load_text(first.resolved)[0].resolved == jobs[0].spec.resolved
 
