@@ -8,6 +8,9 @@ from typing import Any
 from bosphorus.analysis.reading.load import Run, Skipped
 from bosphorus.simulator.results.settings import differing_keys, lookup
 
+# Releases before 0.17.0 assumed a metric's direction, so a rerun may have had to add these keys.
+_DIRECTIONS = ('stop.best', 'evaluate.best')
+
 
 def differ_only_in_defaults(later: Run, earlier: Run, scenarios: Sequence[Any]) -> bool:
     """Return whether the user's own settings are equal in the runs of two releases.
@@ -23,7 +26,7 @@ def differ_only_in_defaults(later: Run, earlier: Run, scenarios: Sequence[Any]) 
     # The same search may select other values under other defaults.
     return all(
         any(f'{key}.'.startswith(f'{path}.') for path in tuned)
-        or (_is_left_open(later, key) and earlier.has_former_default(key))
+        or ((key in _DIRECTIONS or _is_left_open(later, key)) and earlier.has_former_default(key))
         for key in differing_keys(*scenarios)
     )
 

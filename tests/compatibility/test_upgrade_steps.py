@@ -8,6 +8,7 @@ from click.testing import CliRunner
 from ruamel.yaml import YAML
 
 import bosphorus
+from bosphorus.plugin import MetricProperties
 from bosphorus.simulator.cli import main
 from bosphorus.simulator.results.formats.format13_options import OLD_BEHAVIOR
 from tests.compatibility.conftest import COMMITS
@@ -80,6 +81,21 @@ def test_the_new_default_of_any_section_supersedes_unless_it_was_written(
     monkeypatch.setitem(OLD_BEHAVIOR, 'learning.batch_size', stored)
     bosphorus.run(scenario, sets=sets, progress=False)
     assert loaded_releases('runs/personal') == releases_left
+
+
+def test_stating_the_direction_of_a_target_is_no_edit(project):
+    def norm(view):
+        return float(abs(view.model).sum())
+
+    evaluate = {'also': [MetricProperties(best='lowest')(norm)], 'target': {'norm': 9}}
+    scenario = as_dict(project, 'personal') | {'name': 'target', 'evaluate': evaluate}
+    for folder in bosphorus.run(scenario, progress=False).folders:
+        manifest = json.loads((folder / 'manifest.json').read_text('utf-8'))
+        manifest |= {'format': 13, 'versions': {'bosphorus': '0.16.0'}}
+        (folder / 'manifest.json').write_text(json.dumps(manifest), 'utf-8')
+    assert loaded_releases('runs/target') == ['0.16.0', '0.16.0']
+    bosphorus.run(scenario, sets=['evaluate.best=lowest'], progress=False)
+    assert loaded_releases('runs/target') == [NEW, NEW]
 
 
 def test_a_name_that_has_changed_its_meaning_is_no_edit(project):
