@@ -109,3 +109,10 @@ def test_a_long_run_that_cannot_skip_says_why(sections, reason):
     [spec] = load_text(to_yaml(PLAN | {'stop': {'tokens': '160B'}} | sections))
     warnings = [warning for warning in spec.warnings if 'cannot skip equal rounds' in warning]
     assert [reason in warning for warning in warnings] == [True] * bool(reason)
+
+
+def test_a_late_episode_of_message_loss_loses_the_messages_of_the_full_run(tmp_path):
+    loss = {'links': '0-4', 'probability': 0.2, 'at': '60 rounds', 'until': '80 rounds'}
+    cluster = CLUSTER | {'topology': {'star': {'workers': 4}}, 'faults': [{'loss': loss}]}
+    scenario = DDP | {'cluster': cluster, 'record': {'messages': False}}
+    assert compare(scenario, tmp_path)[1] == []
