@@ -116,3 +116,11 @@ def test_a_late_episode_of_message_loss_loses_the_messages_of_the_full_run(tmp_p
     cluster = CLUSTER | {'topology': {'star': {'workers': 4}}, 'faults': [{'loss': loss}]}
     scenario = DDP | {'cluster': cluster, 'record': {'messages': False}}
     assert compare(scenario, tmp_path)[1] == []
+
+
+def test_a_slow_run_that_is_too_short_to_skip_has_its_warning():
+    cluster = CLUSTER | {'topology': {'star': {'workers': 2048}}}
+    scenario = DDP | {'cluster': cluster, 'training': 'all_reduce', 'stop': {'rounds': 100}}
+    [spec] = load_text(to_yaml(scenario))
+    [warning] = [warning for warning in spec.warnings if 'minutes to simulate' in warning]
+    assert f'{100 * 2 * 2047 * 2048:,} messages' in warning

@@ -14,6 +14,7 @@ from bosphorus.simulator.collectives.other_job import ring_flows
 from bosphorus.simulator.diagnostics.errors import AlgorithmError, as_sentence
 from bosphorus.simulator.diagnostics.notices import warn
 from bosphorus.simulator.keys.schema import Scenario
+from bosphorus.simulator.recording.options import MAX_FULL_RUN
 from bosphorus.simulator.registry.message_load import MessageLoad
 from bosphorus.simulator.scenario.checks.errors.lower_bounds import least_seconds
 from bosphorus.simulator.scenario.checks.warnings.traffic import compute_seconds, typical_traffic
@@ -35,12 +36,14 @@ def warn_of_many_messages(
 ) -> None:
     """Warn if simulating the messages takes longer than `LONG_RUN`, and name a faster setting."""
     _warn_of_busy_jobs(scenario, info, predictions)
-    obstacle = obstacle_to_skipping(scenario, info)
-    if not obstacle:
-        return
     if rounds := _rounds_until_time_limit(scenario, info):
         info = replace(info, rounds=min(rounds, info.rounds or rounds))
         predictions = closed_forms(scenario, info)
+    obstacle = obstacle_to_skipping(scenario, info)
+    if not obstacle and (info.rounds or inf) <= MAX_FULL_RUN:
+        obstacle = f'it has at most {MAX_FULL_RUN} rounds'
+    if not obstacle:
+        return
     load = _load(scenario, info, predictions)
     sharing = _sharing_seconds(scenario, load)
     seconds = load.point_to_point * (PROGRAM_MESSAGE + sharing)
