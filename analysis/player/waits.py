@@ -9,8 +9,7 @@ import numpy as np
 import pandas as pd
 import pyarrow.compute as pc
 
-from bosphorus.analysis.metrics import whole
-from bosphorus.analysis.metrics.activity import hosts_with_role
+from bosphorus.analysis.metrics.activity import has_simulated_messages, hosts_with_role
 from bosphorus.analysis.metrics.cache import once
 from bosphorus.analysis.metrics.critical import is_traceable, trace_back
 from bosphorus.analysis.metrics.tasks import ROUNDING, Tasks
@@ -29,7 +28,7 @@ def waits(run: Run, since: int, until: int) -> list[dict[str, Any]]:
     spans = _join_waits(run.table('spans', where=pc.field('activity') == 'wait'))
     spans = spans[(spans['start'] <= until) & (spans['end'] > since)]
     rows: list[dict[str, Any]] = spans.to_dict('records')  # type: ignore[assignment]
-    if not rows or not whole(run):
+    if not rows or not has_simulated_messages(run):
         return rows
     first, last = int(spans['start'].min()), int(spans['end'].max())
     arrivals = _arrivals(run, first, last)

@@ -4,6 +4,8 @@ import os
 
 import pytest
 
+from bosphorus.analysis.metrics.activity import timeline
+from bosphorus.analysis.player.waits import waits
 from bosphorus.plugin import algorithm
 from bosphorus.simulator.scenario.load import load_text
 from bosphorus.simulator.scenario.spec import to_yaml
@@ -124,3 +126,14 @@ def test_a_slow_run_that_is_too_short_to_skip_has_its_warning():
     [spec] = load_text(to_yaml(scenario))
     [warning] = [warning for warning in spec.warnings if 'minutes to simulate' in warning]
     assert f'{100 * 2 * 2047 * 2048:,} messages' in warning
+
+
+def test_the_simulated_rounds_show_their_communication(tmp_path):
+    results = simulate(DDP, tmp_path)
+    [run], [full] = results.runs, simulate(DDP, tmp_path, record={'all_rounds': True}).runs
+    end = int(full.table('rounds')['end_ns'][2])
+    assert 'transfer' in set(timeline(run, end / 1e9)['activity'])
+    assert timeline(run, end / 1e9).equals(timeline(full, end / 1e9))
+    assert waits(run, 0, end) == waits(full, 0, end)
+    report = results.report(tmp_path / 'report.html').read_text('utf-8')
+    assert 'waiting includes communication' in report
