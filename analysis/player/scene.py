@@ -13,7 +13,8 @@ import numpy as np
 import pandas as pd
 import pyarrow.compute as pc
 
-from bosphorus.analysis.metrics import curve, round_ends, simulated_seconds, whole
+from bosphorus.analysis.metrics import curve, round_ends, simulated_seconds
+from bosphorus.analysis.metrics.activity import has_simulated_messages
 from bosphorus.analysis.metrics.node_names import given_names
 from bosphorus.analysis.metrics.routes import has_reroutes, promises, routes
 from bosphorus.analysis.player.waits import slowdowns, waits
@@ -50,17 +51,23 @@ def start_of(runs: Sequence[Run], rounds: int) -> float:
     Raises
     ------
     RunFolderError
-        If no run has a later round.
+        If no run has a later round, or a run has skipped this one.
     """
-    ends = [_round_ends(run) for run in runs]
     if not rounds:
         return 0.0
-    if rounds >= (most := max(map(len, ends))):
+    if rounds >= (most := max(map(_count_rounds, runs))):
         raise RunFolderError(
             f'{runs[0].folder}: The player cannot start after round {rounds:,}, because the runs '
             f'have at most {plural(most, "round")}. Choose an earlier round.'
         )
-    return min(int(times[rounds - 1]) for times in ends if len(times) > rounds) / 1e9
+    starts = []
+    for run in runs:
+        numbers = _round_numbers(run)
+        if rounds < _count_rounds(run):
+            if rounds not in numbers:
+                raise _skipped_error(run)
+            starts.append(int(_round_ends(run)[numbers == rounds][0]))
+    return min(starts) / 1e9
 
 
 def end_of(run: Run, rows: int, since: int = 0, rounds: int = ROUNDS) -> int:
@@ -68,9 +75,18 @@ def end_of(run: Run, rows: int, since: int = 0, rounds: int = ROUNDS) -> int:
 
     Times are in nanoseconds. At most *rounds* rounds are shown, and fewer if they have more than
     *rows* messages or activities. If a single round has more, only its beginning is shown.
+    The animation ends before any rounds that the run has skipped.
+
+    Raises
+    ------
+    RunFolderError
+        If the run has skipped the round at *since*.
     """
     ends = _round_ends(run)
-    ends = ends[ends > since][:rounds]
+    follows_skip = (np.diff(_round_numbers(run), prepend=0) > 1)[ends > since]
+    if follows_skip[:1].any():
+        raise _skipped_error(run)
+    ends = ends[ends > since][follows_skip.cumsum() == 0][:rounds]
     last = int(ends[-1]) if len(ends) else round(simulated_seconds(run) * 1e9)
     enough = min(
         _time_of_nth_event(run, 'messages', 'sent_ns', (since, last), rows),
@@ -92,6 +108,7 @@ def scene(run: Run, until: int, name: str, since: int = 0) -> dict[str, Any]:
     _check(run, nodes)
     messages, spans, ends = _messages(run, until), _spans(run, since, until), _round_ends(run)
     earlier = int((ends <= since).sum()) if since else 0
+    rounds_before = int(_round_numbers(run)[:earlier].max(initial=0))
     chunks = _chunks(messages)  # a chunk is followed from the first step of its call
     is_shown = (messages['started_ns'] + messages['travel'] >= since).to_numpy()
     sent_before, messages = messages['bytes'][~is_shown].sum(), messages[is_shown]
@@ -104,9 +121,12 @@ def scene(run: Run, until: int, name: str, since: int = 0) -> dict[str, Any]:
         'since': since,
         'until': until,
         'rounds': ends[ends <= until][earlier:].tolist(),
-        'total_rounds': len(ends),
-        'before': {'rounds': earlier, 'bytes': float(sent_before)},
-        'all_messages': whole(run),
+        'total_rounds': _count_rounds(run),
+        'before': {
+            'rounds': int(_round_numbers(run)[:earlier].max(initial=0)),
+            'bytes': float(sent_before),
+        },
+        'all_messages': has_simulated_messages(run) and rounds_before == earlier,
         'nodes': {
             'x': _short(places[:, 0]),
             'y': _short(places[:, 1]),
@@ -186,6 +206,23 @@ def tempo(scenes: Sequence[Mapping[str, Any]]) -> tuple[np.ndarray, np.ndarray]:
 
 def _round_ends(run: Run) -> np.ndarray:
     return np.sort(np.rint(round_ends(run).to_numpy() * 1e9).astype(np.int64))
+
+
+def _round_numbers(run: Run) -> np.ndarray:
+    """Return the number of each round in `_round_ends`. Skipped rounds leave gaps."""
+    ends = round_ends(run)
+    return ends.index.to_numpy() if run.summary.get('skipped_rounds') else np.arange(len(ends)) + 1
+
+
+def _count_rounds(run: Run) -> int:
+    return int(_round_numbers(run).max(initial=0))
+
+
+def _skipped_error(run: Run) -> RunFolderError:
+    return RunFolderError(
+        f'{run.folder}: The player cannot start there, because the run skipped these equal rounds. '
+        'Start earlier, or run it again with `--set record.all_rounds=true`.'
+    )
 
 
 def _time_of_nth_event(

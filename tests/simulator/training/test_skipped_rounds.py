@@ -5,8 +5,10 @@ import os
 import pytest
 
 from bosphorus.analysis.metrics.activity import timeline
+from bosphorus.analysis.player.scene import end_of, scene, start_of
 from bosphorus.analysis.player.waits import waits
 from bosphorus.plugin import algorithm
+from bosphorus.simulator.diagnostics.errors import RunFolderError
 from bosphorus.simulator.scenario.load import load_text
 from bosphorus.simulator.scenario.spec import to_yaml
 from tests.simulator.training.skipped_rounds import MODEL, compare, generate, simulate
@@ -137,3 +139,23 @@ def test_the_simulated_rounds_show_their_communication(tmp_path):
     assert waits(run, 0, end) == waits(full, 0, end)
     report = results.report(tmp_path / 'report.html').read_text('utf-8')
     assert 'waiting includes communication' in report
+
+
+def test_the_player_has_the_round_numbers_of_the_full_run(tmp_path):
+    [run] = simulate(DDP, tmp_path).runs
+    [full] = simulate(DDP, tmp_path, record={'all_rounds': True}).runs
+
+    def play(run, rounds):
+        since = round(1e9 * start_of([run], rounds))
+        return scene(run, end_of(run, 10**6, since), '', since)
+
+    for rounds in (0, 17):
+        assert start_of([run], rounds) == pytest.approx(start_of([full], rounds))
+        shown, expected = play(run, rounds), play(full, rounds)
+        assert shown['all_messages'] == (rounds == 0)  # the earlier bytes lack a skip
+        assert (shown['before']['rounds'], shown['total_rounds']) == (rounds, 150)
+        assert shown['rounds'] == pytest.approx(expected['rounds'][: len(shown['rounds'])])
+    with pytest.raises(RunFolderError, match='skipped these equal rounds'):
+        start_of([run], 100)
+    with pytest.raises(RunFolderError, match='skipped these equal rounds'):
+        end_of(run, 10**6, round(1e9 * start_of([full], 100)))
