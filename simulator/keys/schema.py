@@ -37,7 +37,7 @@ from bosphorus.simulator.keys.sections.timing_only import PLACEHOLDER, effective
 from bosphorus.simulator.keys.sections.transport import TRANSPORTS
 from bosphorus.simulator.learning.gradients.regularization import Limit, Penalty
 from bosphorus.simulator.learning.samples.augmentation import Copies, Degrees, Pixels, Stretch
-from bosphorus.simulator.recording.section import Record
+from bosphorus.simulator.recording import RecordOptions
 from bosphorus.simulator.registry import (
     ATTACKS,
     DATA,
@@ -721,7 +721,7 @@ class Scenario(Section):
     """Training algorithm, or another workload. With `parallelism`, `single_worker` by default."""
     adversary: Adversaries | None = None
     """Byzantine nodes and their attacks."""
-    record: Record = Record()
+    record: RecordOptions = RecordOptions()
     """Traces to record. Totals are always recorded."""
     resume: Resume | bool | None = None
     """Snapshots of long runs; `false` turns them off. This does not affect the run ID.

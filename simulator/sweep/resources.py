@@ -19,7 +19,6 @@ from bosphorus.simulator.keys.schema import Scenario
 from bosphorus.simulator.keys.sections.resume import Resume
 from bosphorus.simulator.learning.gradients.pool import may_hide_state
 from bosphorus.simulator.learning.profiles.profile import profile_of
-from bosphorus.simulator.recording.section import wants_personal_models
 from bosphorus.simulator.registry import RULES
 from bosphorus.simulator.resume.limit import DEFAULT_GROWTH
 from bosphorus.simulator.resume.snapshots import KEPT_FRACTION, MIN_CPU_SECONDS
@@ -149,7 +148,7 @@ def run_resources(setup: RunSetup, predictions: Mapping[str, float] | None = Non
 def stores_personal_models(scenario: Scenario) -> bool:
     """Return whether a run's algorithm declares personal models that `model.npz` will hold."""
     training = scenario.training
-    if scenario.timing_only or not wants_personal_models(scenario.record):
+    if scenario.timing_only or not scenario.record.personal_models:
         return False
     has_models = training.properties.personal or training.properties.local_layers(
         **training.options

@@ -19,6 +19,7 @@ def _simulated_all_rounds(scenario: Any) -> bool | None:
 
 OLD_BEHAVIOR: dict[str, Any] = {
     'record.all_rounds': _simulated_all_rounds,
+    'record.personal_models': True,
     'training:collective.warmup': 0,
     'faults:bandwidth_trace.start': 'first_row',
 }

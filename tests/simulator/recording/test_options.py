@@ -11,7 +11,7 @@ from bosphorus.simulator.results.traces import TABLES
 
 
 def test_every_table_has_a_switch():
-    assert set(RecordOptions.model_fields) - {'all_rounds'} <= set(TABLES)
+    assert set(RecordOptions.model_fields) - {'all_rounds', 'personal_models'} <= set(TABLES)
     assert all(EVERYTHING.wants(table) for table in TABLES)
     assert not any(NOTHING.wants(table) for table in TABLES)
 

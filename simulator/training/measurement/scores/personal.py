@@ -15,7 +15,6 @@ from bosphorus.simulator.learning.layout import normalization_layers
 from bosphorus.simulator.learning.models import Evaluation
 from bosphorus.simulator.learning.samples.client_validation import client_validation_sets
 from bosphorus.simulator.learning.samples.held_out import NEEDS_CLIENT_TESTS
-from bosphorus.simulator.recording.section import wants_personal_models
 from bosphorus.simulator.training.basics.privacy_ledger import PrivacyLedger
 from bosphorus.simulator.training.lazy.graph import Graph
 from bosphorus.simulator.training.lazy.vectors import trained_statistics
@@ -133,7 +132,7 @@ class PersonalEvaluator(Monitor):
 
     def _keep_for_saving(self) -> None:
         """Add the models to the latest test, unless the run stores none."""
-        if not wants_personal_models(self._board.cluster.recorder.options):
+        if not self._board.cluster.recorder.options.personal_models:
             return
         if self._privacy.is_private and not self._has_assigned_models:
             return  # they have no noise, so epsilon does not cover them
