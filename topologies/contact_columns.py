@@ -7,6 +7,7 @@ import re
 from collections.abc import Sequence
 from contextlib import suppress
 from datetime import datetime
+from unicodedata import normalize
 
 from bosphorus.simulator.diagnostics.errors import QuantityError, TopologyError
 from bosphorus.simulator.diagnostics.notices import preview
@@ -19,10 +20,14 @@ from bosphorus.topologies.pair_headers import parse_heading
 from bosphorus.topologies.raw import Period
 
 # Orbit tools name the two ends of a pass after the acquisition and the loss of the signal.
-_WORDS = {'start': 'start|begin|aos', 'end': 'end|stop|los'}
-_PREFIX = '(t|time|contact|pass|window)?'
-_SUFFIX = '(time|date|datetime|timestamp)?(?P<unit>m?s|sec(ond)?s?|min(ute)?s?|h(our)?s?|utcg?)?'
-_HEADINGS = {name: re.compile(f'{_PREFIX}({words}){_SUFFIX}') for name, words in _WORDS.items()}
+_WORDS = {'start': 'starts?|begins?|aos', 'end': 'ends?|stop|los'}
+_PREFIX = '(t|time|contact|pass|window|link|access|visibility)?'
+_SUFFIX = '(times?|date ?(time)?|time ?stamp|ts|at|iso|epoch|slot|step|round)?'
+# A bare `s` must be a word of its own: `loss` is not `los` in seconds.
+_UNIT = r'(in )?(?P<unit>\bs|[mun]s|sec(ond)?s?|min(ute)?s?|h(our|r)?s?|days?|utcg?)?'
+_HEADINGS = {
+    name: re.compile(f'{_PREFIX} ?({words}) ?{_SUFFIX} ?{_UNIT}') for name, words in _WORDS.items()
+}
 _RATE = re.compile(r'(data)?rate')
 _MONTHS = ('jan', 'feb', 'mar', 'apr', 'may', 'jun', 'jul', 'aug', 'sep', 'oct', 'nov', 'dec')
 _GREGORIAN = re.compile(r'(\d\d?) ([a-z]{3}) (\d{4}) (.+)')  # as STK and GMAT write dates
@@ -42,7 +47,7 @@ def take_periods(table: Table) -> tuple[list[str], list[Period | None]]:
     """
     columns = {name: found for name in _WORDS if (found := _find_column(table, name))}
     # On its own, `LOS` is rather the line of sight of a radio link.
-    if all(column_key(table.header[index]) == 'los' for index, _ in columns.values()):
+    if all(_title_words(table.header[index]) == 'los' for index, _ in columns.values()):
         return [], [None] * len(table.rows)
     if missing := _WORDS.keys() - columns.keys():
         [(index, _)] = columns.values()
@@ -89,7 +94,13 @@ def _find_column(table: Table, name: str) -> tuple[int, str] | None:
 
 
 def _match_heading(heading: str, name: str) -> re.Match[str] | None:
-    return _HEADINGS[name].fullmatch(column_key(_split_unit(heading)[0]))
+    return _HEADINGS[name].fullmatch(_title_words(heading))
+
+
+def _title_words(heading: str) -> str:
+    """Return the words before the unit in a *heading*, in lowercase and separated by spaces."""
+    title = normalize('NFKC', _split_unit(heading)[0]).casefold()
+    return ' '.join(re.findall(r'[^\W_]+', title))
 
 
 def _split_unit(heading: str) -> tuple[str, str]:

@@ -34,6 +34,10 @@ def periods(graph, source=0):
         + 'a,b,0,40,8\na,b,30,50,8\na,b,50,60,8\na,b,3600,3630,8\na,b,3600,3630,8\na,b,99,99,8',
         'start [min];end [min];from;to;bandwidth (b/s)\n0;1;a;b;64\n60;60,5;a;b;64\n',
         'FROM,TO,START\uff08S\uff09,end_seconds,rate (B/s)\na,b,0,60,8\na,b,3600,3630,8\n',
+        'from,to,link start (s),link end (s),rate (B/s)\na,b,0,60,8\na,b,3600,3630,8\n',
+        'from,to,access_start_s,accessEnd/s,rate (B/s)\na,b,0,60,8\na,b,3600,3630,8\n',
+        'from,to,start in min,end_us,rate (B/s)\na,b,0,60e6,8\na,b,60,3630e6,8\n',
+        'from,to,start_hr,end_at,rate (B/s)\na,b,0,60 s,8\na,b,1,3630 s,8\n',
         'source,target,start_s,end_s,data rate\na,b,0,1 min,8 B/s\na,b,1 h,3630,8 B/s\n',
         (
             'from,to,start,end,rate (B/s)\na,b,2025/03/01 23:30,2025-03-01 23:31,8\n'
@@ -54,6 +58,18 @@ def test_a_plan_is_the_same_however_it_is_written(load, text):
     graph = load(text)
     assert periods(graph, 0) == periods(graph, 1) == [(0, 60, 8), (3600, 3630, 8)]
     assert graph.edges[0, 1] == {'bandwidth': 8}
+
+
+@pytest.mark.parametrize('column', ['loss', 'Loss (%)', 'stops', 'LOS', 'LoS (0/1)', 'start_x'])
+def test_a_column_that_only_resembles_a_time_leaves_the_links_permanent(load, column):
+    graph = load(f'from,to,latency (s),{column}\na,b,2,1\n')
+    assert 'contacts' not in graph.graph
+    assert graph.edges[0, 1] == {'latency': 2}
+
+
+def test_a_column_of_losses_is_not_the_end_of_a_contact(load):
+    graph = load(HEADER.replace('\n', ',loss\n') + 'a,b,0,60,8,0.01\n')
+    assert periods(graph) == [(0, 60, 8)]
 
 
 def test_a_row_for_the_opposite_direction_gives_that_direction_its_own_rate(load):
@@ -80,6 +96,8 @@ def test_a_row_without_times_is_always_up_and_the_server_can_be_named(load):
         (HEADER + 'a,b,1700000000,1700000060,8\n', 'timestamps'),
         (HEADER + 'a,b,0,9,8\na,b,2025-03-01,2025-03-02,8\n', ':3: Expected a number'),
         ('from,to,start,end\na,b,0,9\n', r':2: .*Name the column `start \(s\)`'),
+        ('from,to,start_slot,end_slot\na,b,0,9\n', r':2: .*Name the column `start \(s\)`'),
+        ('from,to,start_times,end_times\na,b,0,9\n', r':2: .*Name the column `start \(s\)`'),
         ('from,to,start,end\na,b,01/02/2025 10:00,01/02/2025 11:00\n', ':2: .*as a date such as'),
         ('from,to,start,end\na,b,2025-03-01T10:00Z,2025-03-01T11:00\n', 'with a time zone'),
         ('from,to,start (s),duration (s)\na,b,0,9\n', 'Add `end`'),
