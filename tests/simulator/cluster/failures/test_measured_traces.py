@@ -188,6 +188,15 @@ def test_start_sets_the_clock_of_devices_whose_first_times_differ(start, first, 
     assert_follows(messages.query('source == 1 or target == 1'), *second)
 
 
+@pytest.mark.parametrize('constant', ['', '1,100,70\n'])
+def test_the_end_of_a_shared_trace_does_not_depend_on_its_start(constant):
+    rows = '0,0,10\n0,10,90\n0,20,30\n'  # the last rate holds until 30 s
+    Path('rates.csv').write_text(f'device,time,rate (kB/s)\n{rows}{constant}')
+    faults = [{'bandwidth_trace': {'path': 'rates.csv', 'start': '19 s'}}]
+    messages = run(faults, learning=MEGABYTE).table('messages')
+    assert_follows(messages.query('source == 0 or target == 0'), [0, 1], [90e3, 30e3], 11)
+
+
 @pytest.mark.parametrize(
     ('text', 'options', 'error'),
     [
