@@ -68,7 +68,7 @@ class Message:
     def replace(self, **content: Any) -> Message:
         """Return a copy of the message with the given values replaced."""
         info = self.runtime_info
-        if 'original' not in info and not HEADER.issuperset(content):  # see `attacks.planned`
+        if 'original' not in info and not HEADER.issuperset(content):  # see `aggregation.planned`
             info = {**info, 'original': self}
         return Message({**self.__dict__, 'runtime_info': info, **content})
 

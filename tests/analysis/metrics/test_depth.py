@@ -123,7 +123,8 @@ def test_a_rank_waits_for_its_sends_and_retransmissions(line):
         (0, 2, 1.0, 10 * MS, 10 * MS, -1),
         (0, 2, 1.0, 25 * MS, 25 * MS, 30 * MS),
     )
-    run = line(messages=sent | {'message': [0, 1, 1], 'attempt': [0, 0, 1], 'collective': [0] * 3})
+    sent |= {'message': [0, 1, 1], 'attempt': [0, 0, 1], 'first_sent_ns': [0, 10 * MS, 10 * MS]}
+    run = line(messages=sent | {'collective': [0] * 3})
 
     path = critical_path(run, 0.0, 0.03)
 

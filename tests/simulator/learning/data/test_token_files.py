@@ -210,8 +210,8 @@ def attacked(attack, **options):
 )
 def test_memory_that_grows_with_the_file_is_reported(make, learning, changes, stored, monkeypatch):
     for name, limit in {
-        'samples.virtual_arrays.MAX_STORED_INDICES': 10_000,
-        'samples.virtual_arrays.MAX_UNREPORTED_INDICES': 50_000,
+        'virtual_arrays.MAX_STORED_INDICES': 10_000,
+        'virtual_arrays.MAX_UNREPORTED_INDICES': 50_000,
         'data.on_demand.MAX_HELD_TOKENS': 2**16,
         'data.token_arrays.MAX_STORED_BYTES': 150_000,
         'data.token_files.MAX_SCANNED_TOKENS': 0,

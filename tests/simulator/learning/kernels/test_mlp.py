@@ -132,9 +132,8 @@ def local_steps(style, optimizer, *, rules=None, state=None, workers=(0, 1), dty
                 for worker, (start, own) in zip(workers, starts, strict=True)
             ]
         )
-        results = [(result.value, result.state) for result in results]
         np.testing.assert_equal([[start, *(own or ())] for start, own in starts], before)
-        starts = results
+        starts = [(result.value, result.state) for result in results]
     return [
         (result.value, result.loss, pool.running(result.worker), *result.state)
         for result in results
