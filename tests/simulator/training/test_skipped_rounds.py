@@ -4,7 +4,7 @@ import os
 
 import pytest
 
-from bosphorus.analysis.metrics.activity import timeline
+from bosphorus.analysis.metrics.activity import activity_seconds, timeline
 from bosphorus.analysis.player.scene import end_of, scene, start_of
 from bosphorus.analysis.player.waits import waits
 from bosphorus.plugin import algorithm
@@ -137,8 +137,16 @@ def test_the_simulated_rounds_show_their_communication(tmp_path):
     assert 'transfer' in set(timeline(run, end / 1e9)['activity'])
     assert timeline(run, end / 1e9).equals(timeline(full, end / 1e9))
     assert waits(run, 0, end) == waits(full, 0, end)
-    report = results.report(tmp_path / 'report.html').read_text('utf-8')
-    assert 'waiting includes communication' in report
+
+
+@pytest.mark.parametrize('scenario', [DDP, PLAN], ids=['ddp', 'plan'])
+def test_the_time_breakdown_includes_the_skipped_rounds(tmp_path, scenario):
+    [run] = simulate(scenario, tmp_path).runs
+    [full] = simulate(scenario, tmp_path, record={'all_rounds': True}).runs
+    found, expected = (activity_seconds(each).drop(columns='role') for each in (run, full))
+    assert run.summary['skipped_rounds']
+    assert expected['transfer'].any()
+    assert found.to_numpy() == pytest.approx(expected.to_numpy(), rel=1e-4, abs=1e-6)
 
 
 def test_the_player_has_the_round_numbers_of_the_full_run(tmp_path):

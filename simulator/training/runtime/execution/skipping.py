@@ -16,6 +16,7 @@ import numpy as np
 
 from bosphorus.simulator.cluster.engine.tcp_warmup import WARMUP_CALLS, shift_times, window_state
 from bosphorus.simulator.recording.options import MAX_FULL_RUN
+from bosphorus.simulator.results.traces import SKIPPED_ROUNDS
 from bosphorus.simulator.training.measurement.monitors import Monitor
 from bosphorus.simulator.training.measurement.progress.stopping import completed_fraction
 from bosphorus.simulator.training.runtime.execution.known_rounds import KnownRounds, Round
@@ -30,7 +31,6 @@ if TYPE_CHECKING:
     from bosphorus.simulator.training.measurement.summary import Summary
     from bosphorus.simulator.training.nodes.state import NodeState
 
-SKIPPED_ROUNDS = 'skipped rounds'  # the operation of their spans
 CLOCK_ROUNDING = 1e-13  # relative to the time
 ROUND_ROUNDING = 1e-9  # relative to the duration of a round
 
