@@ -135,8 +135,8 @@ def local_steps(style, optimizer, *, rules=None, state=None, workers=(0, 1), dty
         np.testing.assert_equal([[start, *(own or ())] for start, own in starts], before)
         starts = [(result.value, result.state) for result in results]
     return [
-        (result.value, result.loss, pool.running(result.worker), *result.state)
-        for result in results
+        (result.value, result.loss, pool.running(worker), *result.state)
+        for worker, result in zip(workers, results, strict=True)
     ]
 
 
