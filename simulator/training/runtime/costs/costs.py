@@ -12,6 +12,7 @@ from typing import Any
 
 import numpy as np
 
+from bosphorus.simulator.cluster.cluster import Cluster
 from bosphorus.simulator.cluster.devices.stragglers import expected_seconds, split_step
 from bosphorus.simulator.diagnostics.errors import AlgorithmError
 from bosphorus.simulator.diagnostics.notices import warn
@@ -21,6 +22,7 @@ from bosphorus.simulator.learning.models.gradient_cost import (
     passes_to_train,
 )
 from bosphorus.simulator.learning.torch_backend.detection import is_torch_model
+from bosphorus.simulator.results.traces import SKIPPED_ROUNDS
 from bosphorus.simulator.training.basics.run_info import ELEMENT
 from bosphorus.simulator.training.basics.work import Work, finished_work
 from bosphorus.simulator.training.experiment import Experiment
@@ -54,6 +56,15 @@ def fixed_flops(experiment: Experiment, device: int) -> FixedFlops:
         return FixedFlops()
     forward, gradient = learning.model.fixed_flops
     return FixedFlops(forward, gradient * learning.passes_per_step)
+
+
+def charge_skipped(cluster: Cluster, device: int, step: int, busy: float, seconds: float) -> None:
+    """Occupy *device* for the *seconds* of skipped rounds, in which it works for *busy* seconds."""
+    devices = cluster.fabric.devices
+    for activity, part in (('compute', busy), ('wait', seconds - busy)):
+        work = part * float(devices['rate'][device])  # a fault may slow it down
+        cluster.work(device, work, SKIPPED_ROUNDS, activity, step)
+    devices['busy'][device] -= seconds  # the totals of those rounds have the real work
 
 
 class ComputeCosts:

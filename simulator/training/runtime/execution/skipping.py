@@ -16,9 +16,9 @@ import numpy as np
 
 from bosphorus.simulator.cluster.engine.tcp_warmup import WARMUP_CALLS, shift_times, window_state
 from bosphorus.simulator.recording.options import MAX_FULL_RUN
-from bosphorus.simulator.results.traces import SKIPPED_ROUNDS
 from bosphorus.simulator.training.measurement.monitors import Monitor
 from bosphorus.simulator.training.measurement.progress.stopping import completed_fraction
+from bosphorus.simulator.training.runtime.costs.costs import charge_skipped
 from bosphorus.simulator.training.runtime.execution.known_rounds import KnownRounds, Round
 from bosphorus.simulator.training.runtime.execution.totals import Totals
 
@@ -80,13 +80,9 @@ class RoundSkipper(Monitor):
         self._left_at[node.device] = self._board.now
         if (skip := self._skip) is None:
             return 0
-        devices = self._cluster.fabric.devices
         for device in self._gpus.get(node.device, [node.device]):
             busy = min(float(self._totals.busy_seconds(skip.totals)[device]), skip.seconds)
-            for activity, seconds in (('compute', busy), ('wait', skip.seconds - busy)):
-                work = seconds * float(devices['rate'][device])  # a fault may slow it down
-                self._cluster.work(device, work, SKIPPED_ROUNDS, activity, node.round + 1)
-            devices['busy'][device] -= skip.seconds  # the totals have the real work
+            charge_skipped(self._cluster, device, node.round + 1, busy, skip.seconds)
         if group := self._groups.get(node.device):
             group.skip(skip.length, skip.seconds, skip.saving)
         return skip.length

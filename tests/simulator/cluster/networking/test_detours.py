@@ -128,7 +128,10 @@ def test_a_route_that_is_first_used_during_the_failure_avoids_it(tmp_path):
 def test_a_spare_route_with_equal_hops_may_have_another_latency(run):
     failed = run({'links': '4-6', 'at': '0 s'}, overrides={'links': {'4-7': {'latency': '1 s'}}})
     assert carried(failed, 4, 7) == 2e6
-    assert seconds(failed) == pytest.approx(0.2 + 1 + 2)  # the retry, the latency and 2 MB
+    # The sender's link carries 3 MB without a pause, and the last bytes then cross the slow link.
+    assert seconds(failed) == pytest.approx(3 + 1)
+    healthy = run(overrides={'links': {link: {'latency': '1 s'} for link in ('4-6', '4-7')}})
+    assert seconds(healthy) == pytest.approx(3 + 1)
 
 
 @pytest.mark.parametrize(

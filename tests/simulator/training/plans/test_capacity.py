@@ -100,7 +100,7 @@ def test_a_plan_sends_what_ddp_sends(workers):
 def test_a_stored_plan_without_counted_bytes_is_not_said_to_send_none():
     study = study_of(bosphorus.run(scenario({'steps': 2}), progress=False))
     assert 'bytes sent' in everything(study).head
-    study.groups[0].first.summary['bytes'] = 0.0  # as up to format 12
+    del study.groups[0].first.summary['bytes']  # as for some plans up to format 12
     assert 'bytes sent' not in everything(study).head
 
 
