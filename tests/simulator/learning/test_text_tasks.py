@@ -202,7 +202,7 @@ def test_predictions_keep_the_order_of_rows_of_different_lengths(tmp_path):
     model = learning.model
     model.scorer.eval_batch_size = 5
     parameters = model.init(np.random.default_rng(0))
-    labels, predicted = model.classify(parameters, learning.data.test, model.statistics)
+    labels, predicted = model.scorer.classify(parameters, learning.data.test, model.statistics)
     assert labels.tolist() == LABELS
     assert predicted.tolist() == logits_one_by_one(module, tokenizer, FIRST).argmax(1).tolist()
 
