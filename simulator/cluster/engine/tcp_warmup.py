@@ -29,7 +29,7 @@ def settle_windows(connections: NDArray[Any]) -> None:
 
 
 def window_state(connections: NDArray[Any]) -> bytes:
-    """Return what idle *connections* carry over to their next messages, for comparisons."""
+    """Return the state that idle *connections* keep for their next messages, for comparisons."""
     return connections['cwnd'].tobytes() + connections['flight'].tobytes()
 
 

@@ -143,10 +143,11 @@ def test_the_simulated_rounds_show_their_communication(tmp_path):
 def test_the_time_breakdown_includes_the_skipped_rounds(tmp_path, scenario):
     [run] = simulate(scenario, tmp_path).runs
     [full] = simulate(scenario, tmp_path, record={'all_rounds': True}).runs
-    found, expected = (activity_seconds(each).drop(columns='role') for each in (run, full))
+    actual = activity_seconds(run).drop(columns='role')
+    expected = activity_seconds(full).drop(columns='role')
     assert run.summary['skipped_rounds']
     assert expected['transfer'].any()
-    assert found.to_numpy() == pytest.approx(expected.to_numpy(), rel=1e-4, abs=1e-6)
+    assert actual.to_numpy() == pytest.approx(expected.to_numpy(), rel=1e-4, abs=1e-6)
 
 
 def test_the_player_has_the_round_numbers_of_the_full_run(tmp_path):

@@ -58,7 +58,7 @@ class StoredTensors:
         return [{*map(self._key, names)} for names in groups if names]
 
     def describe_adapter(self) -> str | None:
-        """Return what exporting the adapter of a `PeftModel` needs, or None for other modules."""
+        """Return the metadata for exporting the adapter of a `PeftModel`, or else None."""
         changed = {*self._specific_to_run(), *self._loaded, *self._workers.behavior.statistics}
         return describe_adapter(self._workers.module, changed)
 

@@ -194,7 +194,7 @@ class InputFormat:
         return _collated(rows, self.step and self.step.collate, upload)
 
     def pair(self, samples: Samples, upload: Callable[[NDArray[Any]], Tensor]) -> Any:
-        """Return what `default_collate` gives for pairs of arrays, without stacking them again."""
+        """Return the batch of `default_collate` for pairs of arrays, without restacking them."""
         inputs = upload(self.convert(samples.inputs))
         targets = upload(self.dataset_targets(samples.targets))
         return self.forms.batch(inputs, targets) if self.forms else [inputs, targets]

@@ -64,7 +64,7 @@ class KnownRounds:
 
     @property
     def is_full(self) -> bool:
-        """Whether so many states have occurred that the earlier ones will hardly recur."""
+        """Whether the number of states has reached the limit from which few of them recur."""
         return len(self._states) >= MAX_STATES
 
     def state(self, windows: bytes, leads: Floats, tolerance: float) -> int:
